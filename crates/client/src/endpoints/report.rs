@@ -11,7 +11,6 @@ use fermata_api::excerpt::{excerpt, sanitize};
 use fermata_api::params::ReportedValue;
 use fermata_api::problem::ErrorCode;
 use fermata_api::quotas::{CODE_THROTTLED, Throttled};
-use fermata_api::servers::CompletedAttempt;
 use fermata_ids::{is_scope, is_unit};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -152,10 +151,6 @@ impl Report {
         self.retry.take_if(|retries| *retries);
         self
     }
-}
-
-pub(crate) fn has_report(completion: &CompletedAttempt) -> bool {
-    !completion.cost.is_empty() || completion.throttled.is_some() || completion.value.is_some()
 }
 
 /// Whether a completion may have been rejected for its report, as for an unknown window.

@@ -75,18 +75,19 @@ impl Client {
         answer_timeout: Duration,
     ) -> Result<(PollResponse, PollTraces), ClientError> {
         let hold = Duration::from_millis(poll.wait_ms.unwrap_or(0));
-        let confirms_nothing = poll.started.is_empty();
         let call = ApiRequest::new(Method::POST, routes::path(routes::SERVER_POLL, server))
             .long_poll(hold)
             .unlimited()
             .json(poll)?;
         let response = self.send_once(&call, answer_timeout).await?;
+        let body: PollResponse = response.value()?;
         // Decoded separately, because `flatten` cannot keep the raw bytes of job parameters.
-        let traces = match confirms_nothing {
-            true => PollTraces::default(),
-            false => response.value().unwrap_or_default(),
+        let traces = if body.started.is_empty() && !body.launches.iter().any(|it| it.confirmed) {
+            PollTraces::default()
+        } else {
+            response.value().unwrap_or_default()
         };
-        Ok((response.value()?, traces))
+        Ok((body, traces))
     }
 
     /// Disables a worker and asks it to finish the running jobs and leave.
@@ -105,8 +106,15 @@ impl Client {
     /// # Errors
     /// Codes include `unknown_server` and `superseded`.
     pub async fn leave_server(&self, id: &str, incarnation: u64) -> Result<Server, ClientError> {
-        let leave = LeaveRequest::new(incarnation);
-        self.post(routes::path(routes::SERVER_LEAVE, id), &leave)
+        self.leave(id, &LeaveRequest::new(incarnation)).await
+    }
+
+    pub(crate) async fn leave(
+        &self,
+        id: &str,
+        request: &LeaveRequest,
+    ) -> Result<Server, ClientError> {
+        self.post(routes::path(routes::SERVER_LEAVE, id), request)
             .await
     }
 }

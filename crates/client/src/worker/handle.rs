@@ -3,16 +3,16 @@
 use std::future::Future;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fermata_api::problem::ProblemDetails;
+use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::ServerDefinition;
 use thiserror::Error;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::info;
 
-use super::event_loop::EventLoop;
-use super::lease::LeaseEnd;
+use super::protocol::WorkerLoop;
 use super::run::{Ending, Run};
-use super::shutdown::Phase;
+use super::shutdown::Shutdown;
 use crate::error::ClientError;
 use crate::notify;
 use crate::transport::Client;
@@ -55,6 +55,16 @@ impl WorkerOptions {
     }
 }
 
+/// When a worker's lease expires unless renewed. A watchdog can use it to stop jobs if the worker
+/// itself is paused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseEnd {
+    /// When executors are asked to stop immediately.
+    pub kills: Instant,
+    /// When the cluster may reassign their slots.
+    pub ends: Instant,
+}
+
 /// The summary of a worker's shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Departure {
@@ -89,6 +99,15 @@ pub enum WorkerError {
 }
 
 impl WorkerError {
+    pub(super) fn of_poll(error: ClientError) -> Self {
+        match error.into_problem() {
+            Ok(problem) if problem.code == ErrorCode::Superseded => Self::Superseded(problem),
+            Ok(problem) => Self::Refused(problem),
+            Err(error) if error.is_denial() => Self::Denied(error),
+            Err(error) => Self::Invalid(error),
+        }
+    }
+
     /// Returns a copy of the error response if the cluster rejected a poll.
     #[must_use]
     pub fn problem(&self) -> Option<ProblemDetails> {
@@ -108,7 +127,7 @@ pub struct Worker {
     client: Client,
     options: WorkerOptions,
     recovery: Recovery,
-    phase: watch::Sender<Phase>,
+    shutdown: watch::Sender<Shutdown>,
     lease: watch::Sender<Option<LeaseEnd>>,
 }
 
@@ -123,7 +142,7 @@ pub(super) struct Recovery {
 /// handle has no effect.
 #[derive(Clone, Debug)]
 pub struct WorkerHandle {
-    phase: watch::Sender<Phase>,
+    shutdown: watch::Sender<Shutdown>,
     lease: watch::Receiver<Option<LeaseEnd>>,
 }
 
@@ -138,7 +157,7 @@ impl Client {
                 requeues_interrupted: true,
                 registration: None,
             },
-            phase: watch::Sender::default(),
+            shutdown: watch::Sender::default(),
             lease: watch::Sender::default(),
         }
     }
@@ -164,7 +183,7 @@ impl Worker {
     #[must_use]
     pub fn handle(&self) -> WorkerHandle {
         WorkerHandle {
-            phase: self.phase.clone(),
+            shutdown: self.shutdown.clone(),
             lease: self.lease.subscribe(),
         }
     }
@@ -192,19 +211,16 @@ impl Worker {
             ..
         } = &self.options;
         info!(server, incarnation, "worker started");
-        let phases = self.phase.subscribe();
-        let mut worker = EventLoop::new(
+        let shutdowns = self.shutdown.subscribe();
+        WorkerLoop::new(
             &self.client,
             self.options,
             self.recovery,
             execute,
             self.lease,
-        );
-        let result = worker.work(phases).await;
-        if result.is_err() {
-            worker.dismiss().await;
-        }
-        result
+        )
+        .run(shutdowns)
+        .await
     }
 }
 
@@ -212,27 +228,27 @@ impl WorkerHandle {
     /// Stops accepting jobs, finishes the confirmed ones within [`WorkerOptions::drain_timeout`],
     /// and leaves. Unconfirmed offers are requeued.
     pub fn drain(&self) {
-        self.enter(Phase::Draining);
+        self.request(Shutdown::Drain);
     }
 
     /// Stops running jobs gracefully ([`Stop::DrainEnded`](super::Stop::DrainEnded)) within
     /// [`WorkerOptions::stop_timeout`], reports them and leaves. A drain timeout has the same
     /// effect.
     pub fn stop(&self) {
-        self.enter(Phase::Stopping);
+        self.request(Shutdown::Stop);
     }
 
     /// Stops running jobs immediately ([`Stop::Shutdown`](super::Stop::Shutdown)), reports them and
     /// leaves. Executors are dropped after [`STOP_TIME_MAX`](super::STOP_TIME_MAX).
     pub fn kill(&self) {
-        self.enter(Phase::Killing);
+        self.request(Shutdown::Kill);
     }
 
     /// Resolves once a handle has requested a shutdown, even before the worker runs. Cancel safe.
     pub async fn told_to_end(&self) {
-        let mut phases = self.phase.subscribe();
+        let mut shutdowns = self.shutdown.subscribe();
         // The sender is borrowed, so the channel cannot close.
-        let _ = phases.wait_for(|phase| *phase > Phase::Working).await;
+        let _ = shutdowns.wait_for(|it| *it > Shutdown::None).await;
     }
 
     /// Returns the lease's end after the next renewal that this handle has not seen. Never resolves
@@ -241,7 +257,7 @@ impl WorkerHandle {
         notify::next(&mut self.lease).await
     }
 
-    fn enter(&self, phase: Phase) {
-        notify::raise(&self.phase, phase);
+    fn request(&self, shutdown: Shutdown) {
+        notify::raise(&self.shutdown, shutdown);
     }
 }

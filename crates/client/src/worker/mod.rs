@@ -3,10 +3,10 @@
 //! You supply the executor, an async function from a [`Run`] to an [`Ending`]. The worker
 //! guarantees the following:
 //!
-//! - An attempt runs at most once, and only after the cluster has accepted its confirmation.
-//!   Duplicate offers are recognized by job and log position (S13, S14).
-//! - A completion is reported until it is acknowledged. If the cluster rejects its
-//!   [report](Run::report), it is sent without.
+//! - An attempt runs at most once, and only after the cluster has confirmed it: on the worker's request,
+//!   or together with the previous job's completion (S238). Duplicate offers are recognized by job and log position (S13, S14).
+//! - A completion is reported until it is acknowledged. The cluster drops the invalid parts of its
+//!   [report](Run::report), and the worker logs them.
 //! - An attempt succeeds only if the cluster has all the children that it [spawned](Run::spawn).
 //! - The lease counts from when the last successful poll was *sent* (S41). Executors are asked to
 //!   stop shortly before it expires, and dropped when it does.
@@ -61,19 +61,15 @@
 
 mod children;
 mod decline;
-mod event_loop;
-mod followed;
+mod execution;
 mod handle;
-mod lease;
-mod ledger;
 mod log;
-mod registration;
+mod protocol;
 mod run;
 mod shutdown;
 
 pub use children::RunError;
-pub use handle::{Departure, Worker, WorkerError, WorkerHandle, WorkerOptions};
-pub use lease::LeaseEnd;
+pub use handle::{Departure, LeaseEnd, Worker, WorkerError, WorkerHandle, WorkerOptions};
 pub use log::JobLog;
 pub use run::{CODE_KILLED, Ending, Run, RunControl, STOP_TIME_MAX, Stop, StopSignal};
 pub use shutdown::REPORT_TIME_MAX;

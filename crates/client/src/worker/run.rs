@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::children::{RunError, Spawned};
 use super::decline::Decline;
-use super::lease::LeaseEnd;
+use super::handle::LeaseEnd;
 use super::log::JobLog;
 use crate::endpoints::report::Report;
 use crate::notify;
@@ -402,15 +402,15 @@ impl StopSignal {
     }
 }
 
-/// Publishes a stop reason and returns whether it changed. An urgent reason is never replaced.
-pub(super) fn request_stop(signal: &watch::Sender<Option<Stop>>, stop: Stop) -> bool {
+/// Publishes a stop reason. An urgent reason is never replaced.
+pub(super) fn request_stop(signal: &watch::Sender<Option<Stop>>, stop: Stop) {
     signal.send_if_modified(|told| {
         let is_new = told.is_none_or(|told| told.has_grace() && told != stop);
         if is_new {
             *told = Some(stop);
         }
         is_new
-    })
+    });
 }
 
 /// Resolves [`STOP_TIME_MAX`] after an urgent stop.

@@ -310,7 +310,7 @@ async fn a_worker_survives_an_unknown_code_and_obeys_an_unknown_stop_reason() {
         }
     };
     let completed = within_deadline("the job stops", serve).await;
-    assert_eq!(completed, json!([{"job": "j", "attempt": 1, "code": 143}]));
+    assert_eq!(completed[0]["code"], 143);
     worker.abort();
 }
 

@@ -287,7 +287,7 @@ pub(crate) async fn poll_with(node: &mut FakeNode, list: &str) -> Request {
 }
 
 #[tokio::test]
-async fn a_worker_sanitizes_a_report_and_reduces_it_while_it_is_rejected() {
+async fn a_worker_sanitizes_a_report() {
     let (mut node, client) = connect().await;
     let execute = async |run: Run| {
         run.report(Report::default().with_cost("rate:t", run.assignment.cost["rate:t"] - 1));
@@ -308,21 +308,9 @@ async fn a_worker_sanitizes_a_report_and_reduces_it_while_it_is_rejected() {
     let active = json!({"job": "j", "attempt": 1, "state": "active"});
     poll_result(poll_with(&mut node, "started").await, "started", &active);
 
-    let mut expected = json!({"job": "j", "attempt": 1, "code": 0, "description": "acme",
+    let expected = json!({"job": "j", "attempt": 1, "code": 0, "description": "acme",
         "cost": {"rate:t": 6, "rate:huge": 1_000_000_000_000_u64},
-        "throttled": {"retry_after_s": 1}});
-    let poll = poll_with(&mut node, "completed").await;
-    assert_eq!(poll.body["completed"][0], expected);
-    poll.respond(400, &problem("invalid_request", 400));
-
-    expected.as_object_mut().expect("an object").remove("cost");
-    let poll = poll_with(&mut node, "completed").await;
-    assert_eq!(poll.body["completed"][0], expected);
-    let rejected = json!({"job": "j", "attempt": 1, "error": "invalid_request"});
-    poll_result(poll, "completed", &rejected);
-
-    // Without its throttle, the attempt must not count as a success.
-    let expected = json!({"job": "j", "attempt": 1, "code": 75, "description": "acme"});
+        "throttled": {"retry_after_s": 1}, "take_next": true});
     let poll = poll_with(&mut node, "completed").await;
     assert_eq!(poll.body["completed"][0], expected);
     assert!(!worker.is_finished());

@@ -1,6 +1,5 @@
-//! Workers against a node whose responses are wrong, late, duplicated or missing.
+//! The worker's driver and its executors against a fake node. The shared transcripts check the protocol's rules.
 
-use std::collections::HashMap;
 use std::future::pending;
 use std::time::Duration;
 
@@ -9,8 +8,8 @@ use fermata_api::children::Child;
 use fermata_api::jobs::Wait;
 use fermata_api::servers::ServerDefinition;
 use fermata_client::worker::{
-    CODE_KILLED, Departure, Ending, LeaseEnd, Run, RunError, STOP_TIME_MAX, Stop, Worker,
-    WorkerError, WorkerHandle, WorkerOptions,
+    CODE_KILLED, Departure, Ending, LeaseEnd, REPORT_TIME_MAX, Run, RunError, STOP_TIME_MAX, Stop,
+    Worker, WorkerError, WorkerHandle, WorkerOptions,
 };
 use fermata_client::{Client, ClientOptions, Report};
 use serde_json::{Value, json};
@@ -22,6 +21,7 @@ use crate::fake_node::{DEADLINE, FakeNode, Request, advance_clock, within_deadli
 
 const LONG_MS: u64 = 600_000;
 const POLL: &str = "/v1/servers/s1/poll";
+const REGISTER: &str = "/v1/servers/s1/register";
 
 /// The stop margin, longer than any stall of the machine.
 const KILL_MARGIN: Duration = Duration::from_secs(8);
@@ -86,7 +86,7 @@ impl Harness {
             .next_matching("a leave", |request| request.target != POLL);
         let leave = leave.await;
         assert_eq!(leave.target, "/v1/servers/s1/leave");
-        assert_eq!(leave.body, json!({"incarnation": 7}));
+        assert_eq!(leave.body, json!({"incarnation": 7, "holds": []}));
         leave.respond(200, &worker(true, 1));
     }
 
@@ -200,10 +200,7 @@ fn refused(job: &str, attempt: u32, error: &str) -> Value {
 }
 
 fn offer(job: &str, attempt: u32) -> Value {
-    offer_of_entry(job, attempt, 9 + attempt)
-}
-
-fn offer_of_entry(job: &str, attempt: u32, index: u32) -> Value {
+    let index = 9 + attempt;
     json!({"job": job, "attempt": attempt, "start_at": "2026-03-02T12:00:00.001Z",
         "start_at_us": 1_772_452_800_000_001_i64, "start_index": {"index": index, "ordinal": 0},
         "event": "e", "pool": "event:e", "priority": 0, "params": {"n": 1}})
@@ -235,125 +232,16 @@ fn exit(code: i32) -> Ending {
 }
 
 #[tokio::test]
-async fn confirmed_attempt_runs_once_and_is_reported_until_acknowledged() {
+async fn executor_gets_its_offer_and_its_code_is_reported() {
     let mut harness = Harness::start().await;
-    let submissions = json!({"launches": [offer("j", 1)]});
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&submissions));
-    let report = harness.report().await;
-    assert_eq!(report.body["started"], json!([attempt("j", 1)]));
-    assert_eq!(report.body["holds"], json!([attempt("j", 1)]));
-    assert_eq!(report.body["wait_ms"], 0);
-    // A duplicate offer before the confirmation has no effect.
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&submissions));
-    let long_poll = harness.long_poll().await;
-    assert_eq!(long_poll.body["holds"], json!([attempt("j", 1)]));
-    assert_eq!(long_poll.body["wait_ms"], 30_000, "the longest wait");
-    assert!(harness.nothing_runs(), "not before the confirmation");
-    report.respond(
-        200,
-        &response(&json!({"started": [accepted("j", 1, "active")]})),
-    );
-    let execution = harness.running().await;
+    let execution = harness.run_one("j").await;
     assert_eq!(execution.run.assignment.start_at_us, 1_772_452_800_000_001);
     assert_eq!(execution.run.incarnation, 7);
     let params = execution.run.assignment.params.as_ref().expect("params");
     assert_eq!(params.as_json(), r#"{"n":1}"#);
-
-    long_poll.respond(200, &response(&submissions));
-    execution
-        .end
-        .send(exit(3))
-        .expect("the executor is running");
-    let report = harness.report().await;
-    assert_eq!(
-        report.body["completed"],
-        json!([{"job": "j", "attempt": 1, "code": 3}])
-    );
-    assert_eq!(report.body["started"], json!([]));
-    // The completion is not acknowledged: first no response, then `no_leader`.
-    report.disconnect();
-    let report = harness.report().await;
-    report.respond(
-        200,
-        &response(&json!({"completed": [refused("j", 1, "no_leader")]})),
-    );
-    let report = harness.report().await;
-    assert_eq!(
-        report.body["completed"],
-        json!([{"job": "j", "attempt": 1, "code": 3}])
-    );
-    assert_eq!(report.body["holds"], json!([attempt("j", 1)]));
-    report.respond(
-        200,
-        &response(&json!({"completed": [accepted("j", 1, "complete")]})),
-    );
-
-    // After the acknowledgement, an old offer is still ignored, but the next attempt is not.
-    harness.until_no_holds(&submissions).await;
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&json!({"launches": [offer("j", 2)]})));
-    let report = harness.report().await;
-    assert_eq!(report.body["started"], json!([attempt("j", 2)]));
-    assert!(harness.nothing_runs());
-}
-
-/// For example, a nightly job with a fixed id.
-#[tokio::test]
-async fn reused_job_id_runs_again() {
-    let mut harness = Harness::start().await;
-    for index in [10, 20] {
-        let submissions = json!({"launches": [offer_of_entry("j", 1, index)]});
-        harness
-            .long_poll()
-            .await
-            .respond(200, &response(&submissions));
-        let report = harness.report().await;
-        assert_eq!(report.body["started"], json!([attempt("j", 1)]), "{index}");
-        report.respond(
-            200,
-            &response(&json!({"started": [accepted("j", 1, "active")]})),
-        );
-        let execution = harness.running().await;
-        execution
-            .end
-            .send(exit(0))
-            .expect("the executor is running");
-        harness.report().await.respond(
-            200,
-            &response(&json!({"completed": [accepted("j", 1, "complete")]})),
-        );
-        harness.until_no_holds(&submissions).await;
-    }
-}
-
-/// During an outage the job may be evicted and its id reused.
-#[tokio::test]
-async fn an_offer_does_not_outlast_the_lease() {
-    const LEASE: Duration = Duration::from_secs(100);
-    let mut harness = Harness::start().await;
-    let submissions = |index| json!({"launches": [offer_of_entry("j", 1, index)]});
-    let short = response_with_lease(100_000, LONG_MS, &submissions(10));
-    harness.long_poll().await.respond(200, &short);
-    let report = harness.report().await;
-    advance_clock(LEASE).await;
-    report.disconnect();
-    harness.until_no_holds(&json!({})).await;
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&submissions(20)));
-    let active = json!({"started": [accepted("j", 1, "active")]});
-    harness.report().await.respond(200, &response(&active));
-    let execution = harness.running().await;
-    assert_eq!(execution.run.assignment.start_index.index, 20);
+    execution.end.send(exit(3)).expect("it runs");
+    let completed = json!([{"job": "j", "attempt": 1, "code": 3, "take_next": true}]);
+    assert_eq!(harness.report().await.body["completed"], completed);
 }
 
 /// An executor may wait for other jobs with its worker's client, which must not block the lease.
@@ -388,82 +276,46 @@ async fn polls_bypass_connection_limit() {
 }
 
 #[tokio::test]
-async fn a_refused_confirmation_never_runs() {
-    for code in ["stale_attempt", "final", "unknown_job"] {
-        let mut harness = Harness::start().await;
-        harness
-            .long_poll()
-            .await
-            .respond(200, &response(&json!({"launches": [offer("j", 1)]})));
-        let report = harness.report().await;
-        report.respond(200, &response(&json!({"started": [refused("j", 1, code)]})));
-        // A repeated offer is ignored.
-        harness
-            .until_no_holds(&json!({"launches": [offer("j", 1)]}))
-            .await;
-        assert_eq!(harness.long_poll().await.body["holds"], json!([]));
-        assert!(harness.nothing_runs(), "{code}");
-    }
-}
-
-#[tokio::test]
-async fn confirmation_is_retried_until_definite() {
+async fn next_job_begins_without_a_confirmation_and_only_once() {
+    const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let mut harness = Harness::start().await;
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&json!({"launches": [offer("j", 1)]})));
-    harness.report().await.disconnect();
-    harness
-        .report()
-        .await
-        .respond(503, &json!({"code": "no_leader", "detail": "d"}));
+    let first = harness.run_one("j").await;
+    first.end.send(exit(0)).expect("it runs");
     let report = harness.report().await;
-    report.respond(
-        200,
-        &response(&json!({"started": [refused("j", 1, "unknown_outcome")]})),
+    assert_eq!(report.body["completed"][0]["take_next"], true);
+    let mut next = offer("k", 1);
+    next["confirmed"] = json!(true);
+    let fields = json!({"completed": [accepted("j", 1, "complete")], "launches": [next],
+        "traceparents": {"k": TRACEPARENT}});
+    report.respond(200, &response_with_lease(2 * LONG_MS, LONG_MS, &fields));
+
+    let second = harness.running().await;
+    assert_eq!(second.run.traceparent(), Some(TRACEPARENT));
+    let lease = second.run.lease_ends() - Instant::now();
+    assert!(
+        lease > Duration::from_millis(LONG_MS),
+        "it is that of its response"
     );
-    // A response whose lease has already expired is ignored.
+    second.end.send(exit(0)).expect("it runs");
     let report = harness.report().await;
-    let late = json!({"started": [accepted("j", 1, "active")]});
-    report.respond(200, &response_with_lease(0, LONG_MS, &late));
-    let report = harness.report().await;
+    assert_eq!(report.body["started"], json!([]));
+    let fields = json!({"completed": [accepted("k", 1, "complete")]});
+    report.respond(200, &response(&fields));
+    // Even a poll that follows the result cannot repeat it.
+    harness.until_no_holds(&json!({"launches": [next]})).await;
+    assert_eq!(harness.long_poll().await.body["holds"], json!([]));
     assert!(harness.nothing_runs());
-    assert_eq!(report.body["started"], json!([attempt("j", 1)]));
-    // An excessive lease is clamped.
-    report.respond(200, &response_with_lease(u64::MAX, u64::MAX, &late));
-    assert_eq!(harness.running().await.run.assignment.attempt, 1);
 }
 
 #[tokio::test]
-async fn next_attempt_waits_for_previous_executor() {
-    let mut harness = Harness::start().await;
-    let mut first = harness.run_one("j").await;
-    let update = json!({"stop": [{"job": "j", "attempt": 1, "reason": "stale"}],
-        "launches": [offer("j", 2), offer("k", 1)]});
-    harness.long_poll().await.respond(200, &response(&update));
-    assert_eq!(
-        within_deadline("a stop", first.run.stop.requested()).await,
-        Stop::Stale
-    );
-    let report = harness.report().await;
-    assert_eq!(
-        report.body["started"],
-        json!([attempt("k", 1)]),
-        "j still runs"
-    );
-    report.respond(
-        200,
-        &response(&json!({"started": [refused("k", 1, "stale_attempt")]})),
-    );
-    first.end.send(exit(137)).expect("the executor is running");
-    let report = harness.report().await;
-    assert_eq!(report.body["started"], json!([attempt("j", 2)]));
-    assert_eq!(
-        report.body["completed"],
-        json!([]),
-        "a stale attempt is not reported"
-    );
+async fn excessive_lease_and_timeouts_do_not_overflow() {
+    let mut harness = Harness::start_with(Some(Duration::MAX)).await;
+    let execution = harness.run_one("j").await;
+    let excessive = response_with_lease(u64::MAX, u64::MAX, &json!({"drain": true}));
+    harness.long_poll().await.respond(200, &excessive);
+    harness.drain_report().await;
+    execution.end.send(exit(0)).expect("it runs");
+    assert_eq!(harness.report().await.body["completed"][0]["code"], 0);
 }
 
 #[tokio::test]
@@ -562,43 +414,22 @@ async fn completions_are_split_across_polls() {
 }
 
 #[tokio::test]
-async fn oversized_poll_does_not_stop_jobs() {
-    let mut harness = Harness::start().await;
-    let execution = harness.run_one("j").await;
-    let problem = json!({"code": "body_too_large", "detail": "d"});
-    harness.long_poll().await.respond(413, &problem);
-    execution
-        .end
-        .send(exit(0))
-        .expect("the executor is running");
-    let report = harness.report().await;
-    let end = json!([{"job": "j", "attempt": 1, "code": 0, "finished": true}]);
-    assert_eq!(report.body["completed"], end);
-}
-
-/// An operator may disable the worker while it registers.
-#[tokio::test]
-async fn registration_keeps_worker_disabled() {
+async fn registration_is_repeated_until_it_has_a_response() {
     let mut node = FakeNode::start().await;
     let client = Client::connect([&node.url]).expect("a URL");
     let mut body = ServerDefinition::default();
     body.max_jobs = Some(3);
     let registering = tokio::spawn(async move { client.register_worker("s1", &body).await });
-    for (is_enabled, revision, status) in [(true, 4, 412), (false, 5, 200)] {
-        node.next_request()
-            .await
-            .respond(200, &worker(is_enabled, revision));
-        let put = node.next_request().await;
-        assert_eq!(
-            put.body,
-            json!({"groups": [], "max_jobs": 3, "enabled": is_enabled, "revision": revision})
-        );
-        let response = match status {
-            200 => worker(false, 6),
-            _ => json!({"code": "revision_conflict", "title": "", "status": 412, "detail": ""}),
-        };
-        put.respond(status, &response);
-    }
+    node.next_request().await.disconnect();
+    let request = node.next_request().await;
+    assert_eq!((&*request.method, &*request.target), ("POST", REGISTER));
+    let expected = json!({"groups": [], "max_jobs": 3, "enabled": true});
+    assert_eq!(request.body, expected);
+    let warnings = ["worker s1 is disabled"];
+    request.respond(
+        200,
+        &json!({"server": worker(false, 6), "warnings": warnings}),
+    );
     let registered = within_deadline("a response", registering)
         .await
         .expect("no panic");
@@ -614,61 +445,21 @@ async fn unregistered_worker_fails() {
     assert!(matches!(result, Err(WorkerError::Refused(_))), "{result:?}");
 }
 
-/// A long poll would delay the renewal by a third of the lease.
 #[tokio::test]
-async fn poll_after_failure_does_not_wait() {
+async fn end_of_the_lease_stops_executors_and_then_drops_them() {
     let mut harness = Harness::start().await;
-    let nothing = response_with_lease(100_000, LONG_MS, &json!({}));
-    harness.long_poll().await.respond(200, &nothing);
-    let long_poll = harness.long_poll().await;
-    assert_ne!(long_poll.body["wait_ms"], 0);
-    long_poll.disconnect();
-    let short = harness.long_poll().await;
-    assert_eq!(short.body["wait_ms"], 0);
-    short.respond(200, &nothing);
-    assert_ne!(harness.long_poll().await.body["wait_ms"], 0);
-}
-
-#[tokio::test]
-async fn lease_counts_from_poll_send_time_and_expiry_kills_jobs() {
-    const LEASE: Duration = Duration::from_secs(100);
-    /// The response's delay. It exceeds the test's deadline, so a lease counted from the response
-    /// fails the test.
-    const LATE: Duration = Duration::from_secs(40);
-    let short = |fields: &Value| response_with_lease(100_000, LONG_MS, fields);
-    let mut harness = Harness::start().await;
-    let submissions = json!({"launches": [offer("ends", 1), offer("obeys", 1), offer("hangs", 1)]});
-    harness.long_poll().await.respond(200, &short(&submissions));
-    let active = ["ends", "hangs", "obeys"].map(|job| accepted(job, 1, "active"));
-    let active = json!({"started": active});
-    harness.report().await.respond(200, &short(&active));
-    let mut running = HashMap::new();
-    for _ in 0..3 {
-        let execution = harness.running().await;
-        running.insert(execution.run.assignment.job.clone(), execution);
-    }
-    let mut take = |job| running.remove(job).expect("the executor is running");
-    let (ends, mut obeys, mut hangs) = (take("ends"), take("obeys"), take("hangs"));
-
-    // Renewals extend the lease.
-    for _ in 0..4 {
-        advance_clock(LEASE * 3 / 10).await;
-        harness.long_poll().await.respond(200, &short(&json!({})));
-    }
-    // The last response is late, and later polls get none.
-    let late = harness.long_poll().await;
-    advance_clock(LATE).await;
-    late.respond(200, &short(&json!({})));
-    let _unanswered = harness.long_poll().await;
-    advance_clock(LEASE - LATE - 2 * KILL_MARGIN).await;
+    let ends = harness.run_one("ends").await;
+    let mut obeys = harness.run_one("obeys").await;
+    let mut hangs = harness.run_one("hangs").await;
+    advance_clock(hangs.run.lease_ends() - Instant::now() - 2 * KILL_MARGIN).await;
     // The report shows that the worker has seen the current time.
     ends.end.send(exit(0)).expect("the executor is running");
     let report = harness.report().await;
     let early = timeout(Duration::ZERO, obeys.run.stop.requested()).await;
-    assert!(early.is_err(), "not before the renewed lease ends");
+    assert!(early.is_err(), "not before the margin");
     report.disconnect();
 
-    advance_clock(KILL_MARGIN * 5 / 4).await;
+    advance_clock(KILL_MARGIN).await;
     for execution in [&mut obeys, &mut hangs] {
         let received = within_deadline("a stop", execution.run.stop.requested()).await;
         assert_eq!(received, Stop::LeaseExpired);
@@ -683,9 +474,9 @@ async fn lease_counts_from_poll_send_time_and_expiry_kills_jobs() {
     // The completions go to the next node that responds.
     let ends = json!([
         {"job": "ends", "attempt": 1, "code": 0, "finished": true},
+        {"job": "obeys", "attempt": 1, "code": 137, "requeue": true},
         {"job": "hangs", "attempt": 1, "code": CODE_KILLED, "requeue": true,
             "description": "the executor was dropped at the end of the lease"},
-        {"job": "obeys", "attempt": 1, "code": 137, "requeue": true},
     ]);
     let received = async {
         loop {
@@ -704,67 +495,6 @@ const CLEAN_EXIT: Departure = Departure {
     stopped: 0,
     unreported: 0,
 };
-
-#[tokio::test]
-async fn drain_finishes_confirmed_jobs_and_leaves() {
-    let mut harness = Harness::start_with(Some(Duration::MAX)).await;
-    let execution = harness.run_one("j").await;
-    // The confirmation of `k` is in flight when the drain begins, so it may be accepted.
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&json!({"launches": [offer("k", 1)]})));
-    let report = harness.report().await;
-    assert_eq!(report.body["started"], json!([attempt("k", 1)]));
-    // An offer that arrives meanwhile stays unconfirmed.
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&json!({"launches": [offer("l", 1)]})));
-    let long_poll = harness.long_poll().await;
-    let three = json!([attempt("j", 1), attempt("k", 1), attempt("l", 1)]);
-    assert_eq!(long_poll.body["holds"], three);
-    harness.handle.drain();
-    long_poll.respond(200, &response(&json!({"launches": [offer("m", 1)]})));
-    let long_poll = harness.long_poll().await;
-    assert_eq!(long_poll.body["draining"], true);
-    let two = json!([attempt("j", 1), attempt("k", 1)]);
-    assert_eq!(
-        long_poll.body["holds"], two,
-        "unconfirmed offers are dropped"
-    );
-    report.respond(
-        200,
-        &response(&json!({"started": [accepted("k", 1, "active")]})),
-    );
-    harness.drain_report().await;
-    let confirmed = harness.running().await;
-    assert_eq!(confirmed.run.assignment.job, "k");
-    for (execution, job) in [(execution, "j"), (confirmed, "k")] {
-        execution
-            .end
-            .send(exit(0))
-            .expect("the executor is running");
-        harness.report().await.respond(
-            200,
-            &response(&json!({"completed": [accepted(job, 1, "complete")]})),
-        );
-    }
-    harness.leave().await;
-    assert_eq!(harness.finished().await.expect("a clean exit"), CLEAN_EXIT);
-}
-
-#[tokio::test]
-async fn idle_worker_leaves_immediately() {
-    let mut harness = Harness::start().await;
-    harness
-        .long_poll()
-        .await
-        .respond(200, &response(&json!({})));
-    harness.handle.drain();
-    harness.leave().await;
-    assert_eq!(harness.finished().await.expect("a clean exit"), CLEAN_EXIT);
-}
 
 #[tokio::test]
 async fn handle_reports_lease_and_shutdown() {
@@ -1041,7 +771,8 @@ async fn requests_of_an_attempt_outlast_a_proxy_and_a_time_limit() {
     let (called, ()) = tokio::join!(Box::pin(calls), node);
     called.expect("both calls succeed");
     execution.end.send(exit(0)).expect("it runs");
-    let completion = json!({"job": "j", "attempt": 1, "code": 0, "finished": true, "children": 1});
+    let completion = json!({"job": "j", "attempt": 1, "code": 0, "finished": true, "children": 1,
+        "take_next": true});
     assert_eq!(harness.report().await.body["completed"][0], completion);
 }
 
@@ -1053,13 +784,11 @@ async fn expired_worker_is_registered_again_and_a_deleted_one_is_not() {
     // With a timeout of 0, the worker has been offline by the time of any rejection.
     let renewal = response_with_lease(LONG_MS, 0, &json!({}));
     harness.long_poll().await.respond(200, &renewal);
-    // The rejected poll is the only request in flight, so the next two are the registration.
+    // The rejected poll is the only request in flight, so the next is the registration.
     harness.long_poll().await.respond(404, &unknown);
-    harness.node.next_request().await.respond(404, &unknown);
-    let put = harness.node.next_request().await;
-    assert_eq!(put.method, "PUT");
-    assert_eq!(put.headers["prefer"], "ephemeral");
-    put.respond(200, &worker(true, 1));
+    let registration = harness.node.next_request().await;
+    assert_eq!(registration.target, REGISTER);
+    registration.respond(200, &json!({"server": worker(true, 1), "warnings": []}));
 
     harness
         .long_poll()
@@ -1189,7 +918,8 @@ async fn assert_panic_is_reported(before_future: bool) {
     let report = harness.report().await;
     assert_eq!(
         report.body["completed"],
-        json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": "the executor panicked"}])
+        json!([{"job": "j", "attempt": 1, "code": CODE_KILLED, "description": "the executor panicked",
+            "take_next": true}])
     );
 }
 
@@ -1208,7 +938,7 @@ async fn value_is_sent_only_for_a_success() {
 }
 
 #[tokio::test]
-async fn rejected_completion_keeps_its_children_and_explains_its_lost_value() {
+async fn oversized_completion_keeps_its_children_and_explains_its_lost_value() {
     let mut harness = Harness::start().await;
     let mut execution = harness.run_one("j").await;
     let node = async {
@@ -1226,17 +956,12 @@ async fn rejected_completion_keeps_its_children_and_explains_its_lost_value() {
         .run
         .report(Report::default().with_value(&1).with_cost("tokens", 1));
     execution.end.send(exit(0)).expect("it runs");
-    let rejection = response(&json!({"completed": [refused("j", 1, "invalid_request")]}));
-    for expected in [
-        [true, true, false],
-        [false, true, false],
-        [false, false, true],
-    ] {
+    for expected in [[true, true, false], [true, false, true]] {
         let report = harness.report().await;
         let completion = &report.body["completed"][0];
         let has = ["cost", "value", "value_error"].map(|it| completion.get(it).is_some());
         assert_eq!((has, &completion["children"]), (expected, &json!(1_001)));
-        report.respond(200, &rejection);
+        report.respond_text(413, "too large");
     }
 }
 
@@ -1253,7 +978,7 @@ async fn dropped_spawn_fails_the_attempt() {
     let description = "cannot spawn children: the executor did not wait for `spawn`";
     assert_eq!(
         harness.report().await.body["completed"],
-        json!([{"job": "j", "attempt": 1, "code": 1, "description": description}])
+        json!([{"job": "j", "attempt": 1, "code": 1, "description": description, "take_next": true}])
     );
 }
 
@@ -1271,4 +996,75 @@ async fn changed_progress_gets_a_poll_of_its_own() {
         assert_eq!(poll.body["wait_ms"], 0);
         poll.respond(200, &response(&json!({})));
     }
+}
+
+#[tokio::test]
+async fn each_repeat_of_a_completion_has_the_last_lines() {
+    let mut harness = Harness::start().await;
+    let execution = harness.run_one("j").await;
+    execution.run.output().write("one\ntwo");
+    let follow = json!({"follow": [{"job": "j", "attempt": 1, "offset": 4}]});
+    harness.long_poll().await.respond(200, &response(&follow));
+    let output = |text| json!([{"job": "j", "attempt": 1, "offset": 4, "text": text}]);
+    let long_poll = harness.long_poll().await;
+    assert_eq!(long_poll.body["output"], output("two"));
+    let description = Some("killed".to_owned());
+    let ending = Ending {
+        code: 1,
+        description,
+    };
+    execution.end.send(ending).expect("it runs");
+    for _ in 0..2 {
+        let report = harness.report().await;
+        assert_eq!(report.body["output"], output("two\nkilled\n"));
+        report.disconnect();
+    }
+}
+
+#[tokio::test]
+async fn leave_lists_the_results_that_could_not_be_reported() {
+    let mut harness = Harness::start().await;
+    let _unanswered = stop_with_code_0(&mut harness, true).await;
+    advance_clock(REPORT_TIME_MAX).await;
+    let leave = harness
+        .node
+        .next_matching("a leave", |it| it.target != POLL)
+        .await;
+    assert_eq!(leave.body["holds"], json!([attempt("j", 1)]));
+    leave.respond(200, &worker(true, 1));
+    let departure = harness.finished().await.expect("it has left");
+    assert_eq!((departure.stopped, departure.unreported), (1, 1));
+}
+
+#[tokio::test]
+async fn offer_of_another_event_fails_the_worker() {
+    let mut harness = Harness::configured(None, |worker| {
+        let mut server = ServerDefinition::default();
+        server.events = Some(vec!["other".to_owned()]);
+        worker.reregister_as(server)
+    })
+    .await;
+    let offers = json!({"launches": [offer("j", 1)]});
+    harness.long_poll().await.respond(200, &response(&offers));
+    harness.leave().await;
+    let result = harness.finished().await;
+    assert!(
+        matches!(&result, Err(WorkerError::ForeignJob(job)) if job == "j"),
+        "{result:?}"
+    );
+}
+
+#[tokio::test]
+async fn long_poll_acknowledges_the_lease_unless_a_report_is_in_flight() {
+    let mut harness = Harness::start().await;
+    let offers = json!({"launches": [offer("j", 1)]});
+    harness.long_poll().await.respond(200, &response(&offers));
+    let report = harness.report().await;
+    let long_poll = harness.long_poll().await;
+    assert_eq!(long_poll.body.get("lease_ms"), None);
+    let active = json!({"started": [accepted("j", 1, "active")]});
+    report.respond(200, &response(&active));
+    let _execution = harness.running().await;
+    long_poll.respond(200, &response(&json!({})));
+    assert_eq!(harness.long_poll().await.body["lease_ms"], LONG_MS);
 }

@@ -369,7 +369,7 @@ fn pools_and_workers_are_shown_and_changed() {
     worker.signal(rustix::process::Signal::TERM);
     worker.assert_exit(0);
     let again = cluster.worker("w1", &[], "true");
-    again.wait_for_log("the server is disabled");
+    again.wait_for_log("is disabled and gets no jobs");
     cluster.run(&["job", "show", "d"]).assert_exit(0, "queued");
     cluster
         .run(&["server", "enable", "w1"])

@@ -205,7 +205,7 @@ fn drain_stops_a_remote_worker() {
 
     // A restarted worker gets no jobs until it is enabled.
     let again = cluster.worker("w1", &["--max-jobs", "1"], &script);
-    again.wait_for_log("the server is disabled");
+    again.wait_for_log("is disabled and gets no jobs");
     let limits = r#"[{"type": "job", "amount": 9}, {"type": "queue", "amount": 9}]"#;
     cluster
         .run(&["job", "submit", "--id", "k", "--limits", limits])

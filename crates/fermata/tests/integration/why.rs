@@ -213,7 +213,7 @@ fn running_job_of_an_offline_worker_is_explained() {
     ok(&cluster, "job submit sync --id j", "");
     cluster.wait_for_state("j", "active");
     ok(&cluster, "job cancel --event sync", "running jobs continue");
-    worker.wait_for_log("the event does not exist yet");
+    worker.wait_for_log("does not exist yet");
     worker.signal(Signal::STOP);
     wait_for("the worker to be offline", || {
         let why = cluster.run_line("job why j");

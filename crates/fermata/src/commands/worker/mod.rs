@@ -31,7 +31,6 @@ use fermata_supervisor::{
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::commands::names::event_is_missing;
 use crate::config::arguments::{id, number};
 use crate::config::duration::seconds;
 use crate::config::grace::GraceArgs;
@@ -354,17 +353,6 @@ async fn register(
     let cpu_count = || u64::try_from(cpu_count()).unwrap_or(1);
     let max_jobs = body.max_jobs.unwrap_or_else(cpu_count);
     body.max_jobs = Some(open_files::job_capacity(max_jobs));
-    let view = client.register_worker(worker, &body).await?;
-    if !view.enabled {
-        warn!(
-            server = worker,
-            "the server is disabled and will receive no jobs"
-        );
-    }
-    for event in body.events.iter().flatten() {
-        if event_is_missing(client, event).await {
-            warn!(event, "the event does not exist yet; check its spelling");
-        }
-    }
+    client.register_worker(worker, &body).await?;
     Ok(body)
 }
