@@ -44,7 +44,10 @@ pub(crate) async fn run_round(client: &Client, tenant: &str) {
     let request = request.confirm(true);
     let permit = request.cost(UNIT, ESTIMATED_COST).permit().acquire().await;
     let permit = permit.expect("the permit is granted");
-    let job = permit.finish(0).cost(UNIT, ACTUAL_COST).send().await;
+    // Nor does it know `lenient`, which a permit sends with a cost.
+    let started = permit.started_job();
+    let completion = client.complete_job(&started.id, started.attempt, 0);
+    let job = completion.cost(UNIT, ACTUAL_COST).send().await;
     let job = job.expect("the completion succeeds");
     assert_eq!(job.code, Some(0), "{job:?}");
 

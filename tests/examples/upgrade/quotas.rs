@@ -33,7 +33,10 @@ pub(crate) async fn run_job(client: &Client, tenant: &str) {
         .acquire()
         .await;
     let permit = permit.expect("the permit is granted");
-    let job = permit.finish(0).cost(WINDOW, ACTUAL_COST).send().await;
+    // Nor does it know `lenient`, which a permit sends with a cost.
+    let started = permit.started_job();
+    let completion = client.complete_job(&started.id, started.attempt, 0);
+    let job = completion.cost(WINDOW, ACTUAL_COST).send().await;
     let job = job.expect("the completion succeeds");
     assert_eq!(job.code, Some(0), "{job:?}");
     assert_eq!(job.tenant.as_deref(), Some(tenant), "{job:?}");

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use fermata_api::jobs::{AttemptAnswer, CompletionReport, HeartbeatRequest, Job, StartedRequest};
+use fermata_api::jobs::{
+    AttemptAnswer, CompletionReport, HeartbeatRequest, Job, StartedRequest, WithdrawRequest,
+};
 use fermata_api::quotas::Throttled;
 use fermata_api::routes;
 use fermata_api::vendor::VendorReading;
 use http::Method;
 
+use super::submit::log_warnings;
 use crate::error::ClientError;
 use crate::transport::Client;
 use crate::transport::request::ApiRequest;
@@ -74,7 +77,21 @@ impl Client {
         id: &str,
         completion: &CompletionReport,
     ) -> Result<Job, ClientError> {
-        self.post_combinable(routes::path(routes::JOB_COMPLETED, id), completion)
+        let target = routes::path(routes::JOB_COMPLETED, id);
+        self.post_combinable(target, completion)
+            .await
+            .inspect(log_warnings)
+    }
+
+    /// Ends a permit whose current attempt no one executes, and returns its cost.
+    pub(crate) async fn withdraw_job(
+        &self,
+        id: &str,
+        quota: Option<String>,
+    ) -> Result<Job, ClientError> {
+        let mut request = WithdrawRequest::default();
+        request.quota = quota;
+        self.post_combinable(routes::path(routes::JOB_WITHDRAW, id), &request)
             .await
     }
 }

@@ -1,7 +1,7 @@
 //! The value, actual cost, throttle or refusal to retry that accompanies a completion (S65, S67, S188, S239).
 //!
-//! Invariant: a report never keeps its completion from being recorded. Invalid parts are removed
-//! before it is sent, and a report that the cluster rejects is reduced until nothing is left.
+//! Invariant: a report never keeps its completion from being recorded. Malformed parts are removed
+//! before it is sent, and the leader ignores a window that the job does not use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,8 +9,7 @@ use std::time::Duration;
 use fermata_api::bounds::{COSTS_MAX, COUNT_MAX, LONG_BACKOFF_S_MAX};
 use fermata_api::excerpt::{excerpt, sanitize};
 use fermata_api::params::ReportedValue;
-use fermata_api::problem::ErrorCode;
-use fermata_api::quotas::{CODE_THROTTLED, Throttled};
+use fermata_api::quotas::Throttled;
 use fermata_ids::{is_scope, is_unit};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -115,7 +114,7 @@ impl Report {
         }
     }
 
-    /// Removes or clamps what would make the cluster reject the whole request.
+    /// Removes or clamps what the cluster cannot use, which also limits the size of the request.
     pub(crate) fn sanitized(mut self, job: &str, code: i32) -> Self {
         self.check_value();
         self.value.take_if(|value| value.as_json() == "null");
@@ -151,38 +150,4 @@ impl Report {
         self.retry.take_if(|retries| *retries);
         self
     }
-}
-
-/// Whether a completion may have been rejected for its report, as for an unknown window.
-pub(crate) fn may_reject_report(code: ErrorCode) -> bool {
-    code == ErrorCode::InvalidRequest
-}
-
-/// The last reduction of a rejected report. Returns false if it had no value.
-pub(crate) fn drop_value(value: &mut Option<ReportedValue>, error: &mut Option<String>) -> bool {
-    let had_value = value.take().is_some();
-    if had_value {
-        *error = Some("the cluster rejected the completion that had it".to_owned());
-    }
-    had_value
-}
-
-/// Reduces a rejected report: first to a throttle that names no window, then to
-/// nothing. Returns false if it was empty.
-pub(crate) fn reduce(
-    cost: &mut BTreeMap<String, u64>,
-    throttled: &mut Option<Throttled>,
-    code: &mut i32,
-) -> bool {
-    let had_costs = !std::mem::take(cost).is_empty();
-    let had_window = throttled.as_mut().and_then(|it| it.window.take()).is_some();
-    if had_costs || had_window {
-        return true;
-    }
-    let was_throttled = throttled.take().is_some();
-    if was_throttled && *code == 0 {
-        // The work was not done, so the job must not succeed.
-        *code = CODE_THROTTLED.into();
-    }
-    was_throttled
 }

@@ -223,6 +223,15 @@ impl SubmitBuilder {
         submission.job(&response).inspect(log_warnings)
     }
 
+    /// Repeats a submission whose response has arrived, to learn the job's state. Nothing is logged again.
+    pub(crate) async fn repeat(self) -> Result<Job, ClientError> {
+        let call = ApiRequest::new(Method::POST, routes::JOBS).json(&self.launch)?;
+        let call = call.with_ids(has_generated_id(&self.launch)).combinable();
+        let mut job: Job = self.client.send(&call).await?.value()?;
+        job.repeated = false;
+        Ok(job)
+    }
+
     /// Predicts the outcome of the submission without consuming capacity or an id.
     ///
     /// # Errors

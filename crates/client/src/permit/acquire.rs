@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use fermata_api::jobs::Launch;
 
-use super::pending::PendingPermit;
-use super::task::PermitTask;
+use super::driver::PermitDriver;
 use super::{AcquireError, Permit};
 use crate::endpoints::submit::SubmitBuilder;
 use crate::transport::Client;
@@ -126,7 +125,7 @@ impl PermitBuilder {
         self,
         cancelled: impl Future<Output = ()>,
     ) -> Result<Permit, AcquireError> {
-        let task = PermitTask::new(self.client, self.launch, self.options);
-        PendingPermit::spawn(task).wait(cancelled).await
+        let pending = PermitDriver::spawn(self.client, self.launch, self.options);
+        pending.wait(cancelled).await
     }
 }

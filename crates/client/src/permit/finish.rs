@@ -3,20 +3,20 @@
 use std::future::{Future, pending, ready};
 use std::time::Duration;
 
-use fermata_api::jobs::{CompletionReport, Job, JobState};
+use fermata_api::bounds::DESCRIPTION_BYTES_MAX;
+use fermata_api::description::tail;
+use fermata_api::jobs::{CompletionReport, Job};
 use fermata_api::quotas::Throttled;
+use tokio::sync::oneshot;
 
-use super::completion::{cancel_next_attempt, completion, end, has_next_attempt, send};
-use super::pending::PendingPermit;
-use super::task::PermitTask;
+use super::caller::{Completed, PendingPermit, Release};
 use super::{AcquireError, CODE_WITHDRAWN, Permit};
 use crate::endpoints::report::Report;
 use crate::error::ClientError;
 
 /// The result of a permit's work, from [`Permit::finish`]. Dropping it drops the permit.
 ///
-/// A rejected cost or throttle is no error: the completion is sent again without its costs and
-/// window, and if necessary without its throttle.
+/// An invalid cost or throttle is no error: the cluster ignores or repairs it, and its warning is logged.
 #[derive(Debug)]
 #[must_use = "the job fails unless the result is sent"]
 pub struct FinishBuilder {
@@ -100,10 +100,7 @@ impl FinishBuilder {
     /// Codes include `stale_attempt` and `unknown_job` if the permit was lost. If the cluster is
     /// unreachable, the slot is freed when the lease expires.
     pub async fn send(self) -> Result<Job, ClientError> {
-        let (mut permit, completed) = self.into_parts();
-        let ended = end(&permit.client, &permit.job, completed).await;
-        permit.release = None;
-        ended
+        Ok(*self.complete(false).await?.job)
     }
 
     /// Like [`send`](Self::send), but keeps a job that a throttle has requeued.
@@ -126,31 +123,46 @@ impl FinishBuilder {
     /// # Errors
     /// As [`send`](Self::send).
     pub async fn send_or_requeue(self) -> Result<Finished, ClientError> {
-        let is_throttled = self.report.throttled.is_some();
-        let (mut permit, completed) = self.into_parts();
-        let outcome = match send(&permit.client, &permit.job, completed).await {
-            Ok(job) if is_throttled && job.state != JobState::Delayed && has_next_attempt(&job) => {
-                let renewed = permit.status.borrow().sent;
-                let task = PermitTask::resume(permit.client.clone(), job, renewed, permit.options);
-                let requeued = RequeuedPermit(PendingPermit::spawn(task));
-                Ok(Finished::Requeued(requeued))
-            }
-            Ok(job) => {
-                let ended = cancel_next_attempt(&permit.client, job).await;
-                ended.map(|job| Finished::Ended(Box::new(job)))
-            }
-            Err(error) => Err(error),
-        };
-        permit.release = None;
-        outcome
+        let Completed { job, next } = self.complete(true).await?;
+        Ok(match next {
+            Some(next) => Finished::Requeued(RequeuedPermit(next)),
+            None => Finished::Ended(job),
+        })
     }
 
-    fn into_parts(self) -> (Permit, CompletionReport) {
+    /// The background task sends the completion, so it goes on if this future is dropped.
+    async fn complete(self, may_requeue: bool) -> Result<Completed, ClientError> {
         let mut permit = self.permit;
-        let completed = completion(&permit.job, self.code, self.description, self.report);
-        // If the sending future is dropped, the background task reports the result.
-        permit.ending = Some(completed.clone());
-        (permit, completed)
+        let given = self.report.sanitized(&permit.job.id, self.code);
+        let mut report = Box::new(CompletionReport::new(permit.job.attempt, self.code));
+        report.description = self
+            .description
+            .map(|text| tail(text, DESCRIPTION_BYTES_MAX));
+        // An invalid detail must not keep the slot taken.
+        report.lenient = !given.cost.is_empty() || given.throttled.is_some();
+        (report.cost, report.throttled, report.retry) = (given.cost, given.throttled, given.retry);
+        (report.value, report.value_error) = (given.value, given.value_error);
+        let (reply, replied) = oneshot::channel();
+        let release = Release {
+            report: report.clone(),
+            may_requeue,
+            reply: Some(reply),
+        };
+        if let Some(driver) = permit.release.take()
+            && driver.send(release).is_ok()
+            && let Ok(result) = replied.await
+        {
+            return result;
+        }
+        // The runtime that acquired the permit has shut down.
+        let job = permit
+            .client
+            .send_completion(&permit.job.id, &report)
+            .await?;
+        Ok(Completed {
+            job: Box::new(job),
+            next: None,
+        })
     }
 }
 

@@ -37,8 +37,8 @@
 //! - The lease counts from when the last successful renewal was *sent* (S41). [`Permit::must_stop`]
 //!   resolves early enough to stop gracefully before the slot is reassigned.
 //! - If the wait times out or its future is dropped, the job is withdrawn, or else its lease
-//!   expires. A start that was confirmed meanwhile stays counted, but frees its slot and, with
-//!   `confirm`, its declared costs.
+//!   expires. A start that was confirmed meanwhile stays counted, but frees its slot and returns
+//!   its costs.
 //! - If the lease expires while waiting, because the process was paused or partitioned, the job is
 //!   resubmitted at the back of the queue. This does not apply to a request with its own id.
 //!
@@ -55,24 +55,22 @@
 //!   stays taken until the lease expires. [`Permit::finish`] waits for the release.
 
 mod acquire;
-mod completion;
+mod caller;
+mod driver;
 pub(crate) mod error;
+mod events;
 mod finish;
-mod held;
-mod pending;
-mod renewal;
-mod task;
-
-use std::time::Duration;
+mod machine;
+mod orders;
+mod outage;
+mod requests;
 
 use fermata_api::jobs::{CompletionReport, Job};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use crate::endpoints::report::Report;
 use crate::notify;
-use crate::permit::completion::completion;
-use crate::permit::renewal::LeaseStatus;
+use crate::permit::caller::Release;
 use crate::transport::Client;
 
 pub use acquire::{PermitBuilder, PermitOptions};
@@ -81,8 +79,8 @@ pub use finish::{FinishBuilder, Finished, RequeuedPermit};
 
 /// The exit code of a permit that was dropped during a panic.
 pub const CODE_PANICKED: i32 = 101;
-/// The exit code of a permit that was dropped without being completed, for example by `?`, by a
-/// timeout, or because the caller had stopped waiting.
+/// The exit code of a permit that was dropped without being completed, for example by `?` or by a
+/// timeout.
 pub const CODE_WITHDRAWN: i32 = 1;
 
 /// Why a permit's holder must stop, in order of increasing urgency.
@@ -107,15 +105,12 @@ pub enum PermitStop {
 pub struct Permit {
     client: Client,
     job: Job,
-    /// Kept for the wait after a throttle.
-    options: PermitOptions,
-    lease: Duration,
-    status: watch::Receiver<LeaseStatus>,
+    lease_ends: watch::Receiver<Instant>,
     stop: watch::Receiver<Option<PermitStop>>,
-    /// The result to report on drop, instead of the default.
-    ending: Option<CompletionReport>,
-    /// `None` once the completion was reported or abandoned.
-    release: Option<oneshot::Sender<CompletionReport>>,
+    /// Whether the caller has received it. Otherwise its work cannot have begun.
+    is_delivered: bool,
+    /// `None` once the result was reported. Dropping it withdraws the job.
+    release: Option<oneshot::Sender<Release>>,
 }
 
 impl Permit {
@@ -137,18 +132,15 @@ impl Permit {
     /// the next holder's.
     #[must_use]
     pub fn lease_ends(&self) -> Instant {
-        self.status.borrow().sent + self.lease
+        *self.lease_ends.borrow()
     }
 
     /// Returns a handle for observing the lease without owning the permit.
     #[must_use]
     pub fn lease(&self) -> PermitLease {
-        let mut status = self.status.clone();
-        status.mark_unchanged();
-        PermitLease {
-            status,
-            lease: self.lease,
-        }
+        let mut ends = self.lease_ends.clone();
+        ends.mark_unchanged();
+        PermitLease { ends }
     }
 
     /// Whether the permit is certainly held at this moment.
@@ -161,21 +153,20 @@ impl Permit {
 /// A read-only view of a permit's lease.
 #[derive(Clone, Debug)]
 pub struct PermitLease {
-    status: watch::Receiver<LeaseStatus>,
-    lease: Duration,
+    ends: watch::Receiver<Instant>,
 }
 
 impl PermitLease {
     /// As [`Permit::lease_ends`].
     #[must_use]
     pub fn ends(&self) -> Instant {
-        self.status.borrow().sent + self.lease
+        *self.ends.borrow()
     }
 
     /// Resolves at the next renewal that this view has not seen. Never resolves once the permit is
     /// gone. Cancel safe.
     pub async fn renewed(&mut self) {
-        if self.status.changed().await.is_err() {
+        if self.ends.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -183,25 +174,24 @@ impl PermitLease {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let Some(release) = self.release.take() else {
+        let Some(release) = self.release.take().filter(|_| self.is_delivered) else {
             return;
         };
-        let ending = self.ending.take().unwrap_or_else(|| {
-            let (code, description) = match std::thread::panicking() {
-                true => (CODE_PANICKED, "its holder panicked"),
-                false => (
-                    CODE_WITHDRAWN,
-                    "its permit was dropped before it was completed",
-                ),
-            };
-            completion(
-                &self.job,
-                code,
-                Some(description.to_owned()),
-                Report::default(),
+        let (code, description) = if std::thread::panicking() {
+            (CODE_PANICKED, "its holder panicked")
+        } else {
+            (
+                CODE_WITHDRAWN,
+                "its permit was dropped before it was completed",
             )
-        });
+        };
+        let mut report = Box::new(CompletionReport::new(self.job.attempt, code));
+        report.description = Some(description.to_owned());
         // The background task may be gone.
-        let _ = release.send(ending);
+        let _ = release.send(Release {
+            report,
+            may_requeue: false,
+            reply: None,
+        });
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use fermata_client::permit::CODE_WITHDRAWN;
 use fermata_client::{AcquireError, Client, Finished, Permit, PermitBuilder};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -35,13 +34,15 @@ async fn granted(node: &mut FakeNode, client: &Client) -> Permit {
     permit.expect("a permit")
 }
 
-/// Expects the requests that release a start which no one used.
 async fn expect_withdrawal(node: &mut FakeNode, attempt: u32) {
-    respond(node, "/cancel", 200, confirmed("active", attempt)).await;
-    let completion = respond(node, "/completed", 200, confirmed("aborted", attempt)).await;
-    assert_eq!(completion["attempt"], attempt);
-    assert_eq!(completion["code"], CODE_WITHDRAWN);
-    assert_eq!(completion["cost"], json!({"tokens": 0}));
+    let sent = respond(
+        node,
+        "/v1/jobs/j/withdraw",
+        200,
+        confirmed("aborted", attempt),
+    )
+    .await;
+    assert_eq!(sent, json!({}));
 }
 
 #[tokio::test]
@@ -100,16 +101,18 @@ async fn explicit_confirm_is_obeyed() {
 }
 
 #[tokio::test]
-async fn grant_that_races_a_give_up_is_released() {
+async fn withdrawal_with_a_quota_overtakes_the_submission() {
     let (mut node, client) = connect().await;
     let (cancel, cancelled) = oneshot::channel();
-    let acquiring = request(&client).acquire_until(async { cancelled.await.unwrap() });
-    let (result, ()) = tokio::join!(acquiring, async {
-        respond(&mut node, "/v1/jobs", 202, confirmed("queued", 0)).await;
-        let _waiting = node.next_request().await;
+    let request = client.submit_ad_hoc().quota("q").permit();
+    let acquiring = request.acquire_until(async { cancelled.await.unwrap() });
+    let (result, sent) = tokio::join!(acquiring, async {
+        let submission = node.next_request().await;
         cancel.send(()).unwrap();
-        expect_withdrawal(&mut node, 1).await;
+        let target = format!("/{}/withdraw", submission.body["id"].as_str().unwrap());
+        respond(&mut node, &target, 200, confirmed("aborted", 0)).await
     });
+    assert_eq!(sent, json!({"quota": "q"}));
     assert!(matches!(result, Err(AcquireError::GivenUp)), "{result:?}");
 }
 
@@ -122,7 +125,10 @@ async fn cancelled_start_is_not_granted() {
         respond(&mut node, "/v1/jobs", 201, cancelled).await;
         expect_withdrawal(&mut node, 1).await;
     });
-    assert!(matches!(result, Err(AcquireError::Ended(_))), "{result:?}");
+    assert!(
+        matches!(&result, Err(AcquireError::Ended(job)) if job.state.is_final()),
+        "{result:?}"
+    );
 }
 
 #[tokio::test]
@@ -177,6 +183,7 @@ async fn attempt_that_is_active_after_a_throttle_is_used_or_released() {
     let Ok(Finished::Requeued(requeued)) = finished else {
         panic!("not requeued: {finished:?}");
     };
+    respond(&mut node, "/v1/jobs", 201, confirmed("active", 2)).await;
     let permit = within_deadline("a permit", requeued.acquire())
         .await
         .unwrap();

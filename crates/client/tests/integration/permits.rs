@@ -130,14 +130,6 @@ fn lease(lease: Duration) -> PermitOptions {
     }
 }
 
-/// A long lease whose last third is the stop margin.
-fn lapsing_early() -> PermitOptions {
-    PermitOptions {
-        stop_margin: LONG,
-        ..lease(LONG)
-    }
-}
-
 fn job(id: &str, state: &str) -> Value {
     json!({"id": id, "state": state, "pool": "event:e", "priority": 0, "executor": "caller",
         "attempt": 1, "launched_at": "2026-03-02T12:00:00.000Z", "launch_number": 5})
@@ -200,36 +192,17 @@ async fn a_permit_is_confirmed_renewed_and_completed() {
     assert_eq!(ended.state, JobState::Complete);
 }
 
+/// The leader renews the lease of a repeated submission only if it confirms the job's starts.
 #[tokio::test]
-async fn a_stale_confirmation_waits_for_the_next_start() {
+async fn repeated_submission_without_confirm_is_no_renewal() {
     let mut harness = Harness::start(lease(LONG)).await;
-    let id = harness.submitted("queued").await;
-    let long_poll = harness.request_to("wait=start").await;
-    assert_eq!(
-        long_poll.target,
-        format!("/v1/jobs/{id}?timeout_s=10&wait=start")
-    );
-    long_poll.respond(202, &job(&id, "queued"));
-    harness
-        .request_to("wait=start")
-        .await
-        .respond(200, &job(&id, "starting"));
-    let mut requeued = job(&id, "queued");
-    harness
-        .request_to("/started")
-        .await
-        .respond(409, &problem("stale_attempt", 409, Some(requeued.clone())));
-    requeued["state"] = "starting".into();
-    requeued["attempt"] = 2.into();
-    harness
-        .request_to("wait=start")
-        .await
-        .respond(200, &requeued);
-    let started = harness.request_to("/started").await;
-    assert_eq!(started.body, json!({"attempt": 2}));
-    started.respond(200, &response("active", 2, false));
+    let id = harness.submitted("starting").await;
+    let submitted_by = Instant::now();
+    let stale = problem("stale_attempt", 409, Some(job(&id, "queued")));
+    harness.request_to("/started").await.respond(409, &stale);
+    assert_eq!(harness.submitted("active").await, id);
     let permit = harness.outcome().await.expect("a permit");
-    assert_eq!(permit.started_job().attempt, 2);
+    assert!(permit.lease_ends() <= submitted_by + LONG);
 }
 
 #[tokio::test]
@@ -265,7 +238,7 @@ async fn long_description_keeps_its_tail() {
 }
 
 #[tokio::test]
-async fn undelivered_permit_is_released() {
+async fn undelivered_permit_is_withdrawn() {
     let mut node = FakeNode::start().await;
     let client = client(&node.url, DEADLINE);
     let mut acquiring = Box::pin(client.submit("e").permit().options(lease(SHORT)).acquire());
@@ -281,10 +254,10 @@ async fn undelivered_permit_is_released() {
     let heartbeat = node.next_request().await;
     assert_eq!(heartbeat.body, json!({"attempt": 1}), "the permit is held");
     drop(acquiring);
-    let end = node.next_matching("a completion", |request| {
-        request.target.ends_with("/completed")
-    });
-    assert_eq!(end.await.body["code"], CODE_WITHDRAWN);
+    node.next_matching("a withdrawal", |request| {
+        request.target == "/v1/jobs/j/withdraw"
+    })
+    .await;
 }
 
 /// The slot must be freed even if the caller stops waiting for the completion.
@@ -301,13 +274,13 @@ async fn dropped_completion_is_sent_in_background() {
 }
 
 #[tokio::test]
-async fn abandoned_wait_cancels_job() {
+async fn abandoned_wait_withdraws_job() {
     let mut harness = Harness::start(lease(LONG)).await;
     let id = harness.submitted("queued").await;
     let _long_poll = harness.request_to("wait=start").await;
     harness.acquiring.abort();
-    let cancel = harness.request_to("/cancel").await;
-    assert_eq!(cancel.target, format!("/v1/jobs/{id}/cancel"));
+    let withdrawal = harness.request_to("/withdraw").await;
+    assert_eq!(withdrawal.target, format!("/v1/jobs/{id}/withdraw"));
 
     let options = PermitOptions {
         wait: Some(Duration::from_millis(300)),
@@ -316,8 +289,8 @@ async fn abandoned_wait_cancels_job() {
     let mut harness = Harness::start(options).await;
     let id = harness.submitted("queued").await;
     let _long_poll = harness.request_to("wait=start").await;
-    let cancel = harness.request_to("/cancel").await;
-    cancel.respond(200, &aborted(&id, "cancelled"));
+    let withdrawal = harness.request_to("/withdraw").await;
+    withdrawal.respond(200, &aborted(&id, "cancelled"));
     let outcome = harness.outcome().await;
     assert!(
         matches!(outcome, Err(AcquireError::TimedOut { .. })),
@@ -342,18 +315,18 @@ async fn until_given_up() -> (FakeNode, oneshot::Sender<()>, Acquiring) {
     (node, give_up, acquiring)
 }
 
-/// A cancellation that overtook the submission would find no job, and the job would keep its slot.
+/// Without a quota, a withdrawal that overtook the submission would find no job, and the job would keep its slot.
 #[tokio::test]
-async fn cancellation_waits_for_submission_in_flight() {
+async fn withdrawal_waits_for_submission_in_flight() {
     let (mut node, give_up, acquiring) = until_given_up().await;
     let submitted = node.next_request().await;
     give_up.send(()).expect("the wait is pending");
     let early = tokio::time::timeout(Duration::from_millis(100), node.next_request());
-    assert!(early.await.is_err(), "cancelled before the job exists");
+    assert!(early.await.is_err(), "withdrawn before the job exists");
     submitted.respond(201, &job("j", "starting"));
-    let cancel = node.next_request().await;
-    assert_eq!(cancel.target.rsplit('/').next(), Some("cancel"));
-    cancel.respond(200, &aborted("j", "cancelled"));
+    let withdrawal = node.next_request().await;
+    assert_eq!(withdrawal.target.rsplit('/').next(), Some("withdraw"));
+    withdrawal.respond(200, &aborted("j", "cancelled"));
     let outcome = join(acquiring).await;
     assert!(matches!(outcome, Err(AcquireError::GivenUp)), "{outcome:?}");
 }
@@ -365,30 +338,22 @@ async fn cancelled_wait_returns_after_withdrawal() {
     submitted.respond(201, &job("j", "queued"));
     let _long_poll = node.next_request().await;
     give_up.send(()).expect("the wait is pending");
-    let cancel = node.next_request().await;
-    assert_eq!(cancel.target.rsplit('/').next(), Some("cancel"));
+    let withdrawal = node.next_request().await;
+    assert_eq!(withdrawal.target.rsplit('/').next(), Some("withdraw"));
     assert!(!acquiring.is_finished());
-    cancel.respond(200, &aborted("j", "cancelled"));
+    withdrawal.respond(200, &aborted("j", "cancelled"));
     let outcome = join(acquiring).await;
     assert!(matches!(outcome, Err(AcquireError::GivenUp)), "{outcome:?}");
 }
 
-/// Otherwise the job would keep its slot until its lease expires.
 #[tokio::test]
-async fn wait_abandoned_during_confirmation_completes_job() {
+async fn lease_is_renewed_during_a_start_action() {
     let mut harness = Harness::start(lease(LONG)).await;
     let id = harness.submitted("starting").await;
-    let _confirmation = harness.request_to("/started").await;
-    harness.acquiring.abort();
-    let cancel = harness.request_to("/cancel").await;
-    let mut active = job(&id, "active");
-    active["cancel"] = true.into();
-    cancel.respond(200, &active);
-    let end = harness.request_to("/completed").await;
-    assert_eq!(
-        (&end.body["attempt"], &end.body["code"]),
-        (&json!(1), &json!(1))
-    );
+    let _pending = harness.request_to("/started").await;
+    advance_clock(LONG / 3).await;
+    let heartbeat = harness.request_to("/heartbeat").await;
+    assert_eq!(heartbeat.target, format!("/v1/jobs/{id}/heartbeat"));
 }
 
 /// A program may wait for more permits than it has connections.
@@ -493,7 +458,7 @@ async fn pending_start_action_does_not_count_as_unreachable() {
 
 /// The job may inherit a queue limit that the caller does not know about.
 #[tokio::test]
-async fn fail_if_queued_cancels_queued_job() {
+async fn fail_if_queued_withdraws_queued_job() {
     let options = PermitOptions {
         gives_up_queued: true,
         ..lease(LONG)
@@ -502,9 +467,9 @@ async fn fail_if_queued_cancels_queued_job() {
     let id = harness.submitted("queued").await;
     let why = harness.request_to("/why").await;
     why.respond(404, &problem("unknown_job", 404, None));
-    let cancel = harness.request_to("/cancel").await;
-    assert!(cancel.target.contains(&id));
-    cancel.respond(200, &aborted(&id, "cancelled"));
+    let withdrawal = harness.request_to("/withdraw").await;
+    assert!(withdrawal.target.contains(&id));
+    withdrawal.respond(200, &aborted(&id, "cancelled"));
     let outcome = harness.outcome().await;
     assert!(
         matches!(outcome, Err(AcquireError::Queued(_))),
@@ -667,27 +632,25 @@ impl Subscriber for Warnings {
     fn exit(&self, _: &Id) {}
 }
 
-/// The completion is committed but its response is late, so the next renewal finds the job ended.
 #[tokio::test]
-async fn own_completion_is_not_logged_as_lost() {
+async fn report_is_lenient_and_its_warnings_are_logged() {
     let (warnings, _guard) = Warnings::capture();
-    let (mut node, permit, id) = Harness::granted(lease(SHORT)).await;
-    let completing = tokio::spawn(permit.finish(0).send());
+    let (mut node, permit, id) = Harness::granted(lease(LONG)).await;
+    let completing = tokio::spawn(permit.finish(0).cost("rate:typo", 1).send());
     let completed = node.next_request().await;
-    assert_eq!(completed.target, format!("/v1/jobs/{id}/completed"));
-    let heartbeat = node.next_request().await;
-    let ended = job(&id, "complete");
-    heartbeat.respond(409, &problem("final", 409, Some(ended.clone())));
+    assert_eq!(completed.body["lenient"], true);
+    let mut ended = job(&id, "complete");
+    ended["warnings"] = json!(["ignored a cost"]);
     completed.respond(200, &ended);
     completing.await.expect("no panic").expect("completed");
-    assert_eq!(warnings.count(), 0);
+    assert_eq!(warnings.count(), 1);
 }
 
 /// Under cron, each warning sends an email.
 #[tokio::test]
-async fn renewal_failure_warns_only_after_half_the_lease() {
+async fn only_lasting_renewal_failure_warns_once() {
     let (warnings, _guard) = Warnings::capture();
-    let (mut node, mut permit, _) = Harness::granted(lapsing_early()).await;
+    let (mut node, permit, _) = Harness::granted(lease(LONG)).await;
     advance_clock(LONG / 3).await;
     // One failure, as in a failover.
     node.next_request().await.disconnect();
@@ -695,26 +658,24 @@ async fn renewal_failure_warns_only_after_half_the_lease() {
     heartbeat.respond(200, &response("active", 1, false));
     within_deadline("a renewal", permit.lease().renewed()).await;
     assert_eq!(warnings.count(), 0);
-    advance_clock(LONG * 3 / 4).await;
-    assert_eq!(
-        within_deadline("the warning", permit.must_stop()).await,
-        PermitStop::Lapsing
-    );
-    for _ in 0..3 {
-        node.next_request().await.disconnect();
+    advance_clock(LONG / 3).await;
+    let mut heartbeat = node.next_request().await;
+    for _ in 0..2 {
+        advance_clock(LONG / 6).await;
+        heartbeat.disconnect();
+        heartbeat = node.next_request().await;
     }
-    let _after_three = node.next_request().await;
     assert_eq!(warnings.count(), 1);
 }
 
 #[tokio::test]
-async fn retry_after_completion_is_cancelled() {
+async fn retry_after_completion_is_withdrawn() {
     let (mut node, permit, id) = Harness::granted(lease(LONG)).await;
     let completing = tokio::spawn(permit.finish(1).send());
     node.next_request().await.respond(200, &job(&id, "delayed"));
-    let cancel = node.next_request().await;
-    assert_eq!(cancel.target, format!("/v1/jobs/{id}/cancel"));
-    cancel.respond(200, &aborted(&id, "cancelled"));
+    let withdrawal = node.next_request().await;
+    assert_eq!(withdrawal.target, format!("/v1/jobs/{id}/withdraw"));
+    withdrawal.respond(200, &aborted(&id, "cancelled"));
     let ended = completing.await.expect("no panic").expect("a response");
     assert_eq!(ended.state, JobState::Aborted);
 }

@@ -250,7 +250,7 @@ async fn throttled_permit_keeps_waiting_after_lost_response() {
             .await
             .disconnect();
         respond(&mut node, "/completed", 409, problem("stale_attempt", 409)).await;
-        respond(&mut node, "/v1/jobs/j", 200, job("queued", 1)).await;
+        respond(&mut node, "/v1/jobs", 201, job("queued", 1)).await;
         respond(&mut node, "wait=start", 200, job("starting", 2)).await;
         respond(&mut node, "/started", 200, active(2)).await;
     };

@@ -224,7 +224,7 @@ fn a_signal_keeps_a_throttled_command_from_running_again() {
 fn exec_completes_its_job_despite_a_rejected_report() {
     let cluster = Cluster::start();
     let script = r#""$0" report --cost rate:other=5 --cost cap:k=7"#;
-    capture(&mut exec(&cluster, "--cost cap:k=2", script)).assert_exit(0, "rejected a report");
+    capture(&mut exec(&cluster, "--cost cap:k=2", script)).assert_exit(0, "rate:other");
     assert_eq!(only_job(&cluster)["code"], 0);
     assert_eq!(window(&cluster, "cap:k")["count"], 7);
 }
