@@ -34,7 +34,7 @@ export type { Job, JobSubmission, SubmitOptions, WorkflowStep } from "./jobs/job
 export type { QuotaChoice } from "./vendors/limiter";
 export type { Refusal, VendorRequest, VendorResponse } from "./vendors/messages";
 export type { Permit } from "./quotas/permit";
-export { presets } from "./vendors/presets";
+export { presets } from "./presets";
 export type { Preset, PresetChoice, PresetName } from "./vendors/presets";
 export type { Price, PriceFunction, Prices } from "./vendors/prices";
 export type {

@@ -2,7 +2,6 @@ import { checkCost } from "./base/costs";
 import { checkNoOptions, checkOptions } from "./base/options";
 import {
   type ApiRequest,
-  type PresetCost,
   type Cost,
   decodeError,
   type Demand,
@@ -25,18 +24,20 @@ import {
   type UsageOptions,
   usagePath,
 } from "./quotas/budgets";
+import type { CostSource } from "./quotas/cost-source";
 import { chooseTenant } from "./quotas/inherited-tenant";
 import { Permit } from "./quotas/permit";
 import { parseTenant, type TenantStatus } from "./quotas/tenants";
 import { type Assignment, type Credits, toView, type UsageReport } from "./quotas/views";
 import type { FetchOptions } from "./vendors/fetch";
 import type { QuotaChoice } from "./vendors/limiter";
-import { findPreset, type PresetChoice } from "./vendors/presets";
+import type { PresetChoice } from "./vendors/presets";
 
 // The bundle evaluates the meters at first use. `import()` would make that use asynchronous.
 /* eslint-disable @typescript-eslint/no-require-imports */
 const loadFetch = () => require("./vendors/fetch") as typeof import("./vendors/fetch");
 const loadLimiter = () => require("./vendors/limiter") as typeof import("./vendors/limiter");
+const loadPresets = () => require("./vendors/presets") as typeof import("./vendors/presets");
 /* eslint-enable @typescript-eslint/no-require-imports */
 
 const LEASE_MS_DEFAULT = 30_000;
@@ -262,12 +263,16 @@ export class Quota {
     options: FetchOptions,
   ) {
     const { tenant, priority, leaseMs, borrow } = options;
-    const [{ Limiter }, { limitedFetch }] = [loadLimiter(), loadFetch()];
+    const [{ Limiter }, { limitedFetch }, { findPreset }] = [
+      loadLimiter(),
+      loadFetch(),
+      loadPresets(),
+    ];
     const limiter = new Limiter(findPreset(preset), quota, options, (it) => session.warnRarely(it));
-    return limitedFetch(limiter, options, (name, estimate, timeoutMs, signal) =>
+    return limitedFetch(limiter, options, (name, cost, timeoutMs, signal) =>
       new Quota(session, name).#acquire(
         { tenant, priority, timeoutMs, leaseMs, borrow, signal },
-        estimate,
+        cost,
       ),
     );
   }
@@ -327,11 +332,11 @@ export class Quota {
 
   readonly #failOpen = (error: unknown) => this.#session.failOpen(error, this.name);
 
-  #acquire(options: PermitOptions, estimate?: PresetCost) {
+  #acquire(options: PermitOptions, cost?: CostSource) {
     const base = this.#demand(options, PERMIT_OPTIONS);
     const leaseS = Math.ceil(checkMs("leaseMs", options.leaseMs ?? LEASE_MS_DEFAULT, 1000) / 1000);
-    const demand = Object.assign(base, { leaseS, estimate });
-    return Permit.acquire(this.#session, demand, options.borrow ?? true, options.signal);
+    const demand = Object.assign(base, { leaseS });
+    return Permit.acquire(this.#session, demand, options.borrow ?? true, options.signal, cost);
   }
 
   #demand(options: TakeOptions, known = TAKE_OPTIONS): Demand {

@@ -21,8 +21,9 @@ test("stream reveals its model before it ends", async (t) => {
   const fetch = async () => new Response(new ReadableStream({ start }), { headers });
   const { cluster, call } = await connect(t, metered, { fetch });
   for (const response of await Promise.all([call(), call()])) await response.body.cancel();
+  const accepted = cluster.bodies("/jobs").filter((it) => !it.fit.unknown);
   assert.deepEqual(
-    cluster.bodies("/jobs").map((it) => "microusd" in it.cost_max),
+    accepted.map((it) => "microusd" in it.cost_max),
     [false, true],
   );
 });

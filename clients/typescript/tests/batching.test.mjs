@@ -64,7 +64,7 @@ test("permits of one tick keep their own IDs, costs and warnings", async (t) => 
     const { tenant, cost } = cluster.bodies("/v1/jobs").find((body) => body.id === id);
     assert.deepEqual([tenant, cost], [`t${at}`, { tokens: 1000 + at }]);
     const [completion] = cluster.bodies(`/${id}/completed`);
-    assert.deepEqual(completion, { attempt: 1, code: 0, cost: { tokens: at } });
+    assert.deepEqual(completion, { attempt: 1, code: 0, cost: { tokens: at }, lenient: true });
   });
 });
 

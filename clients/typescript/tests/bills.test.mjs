@@ -8,7 +8,8 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { buildSync } from "esbuild";
 import { Fermata } from "fermata-client";
-import { metered, node, problem } from "./stand-in.mjs";
+import { importSource } from "./sources.mjs";
+import { brief, fitting, metered, node, problem } from "./stand-in.mjs";
 
 const cases = JSON.parse(
   readFileSync(new URL("../../tests/presets.json", import.meta.url), "utf8").replaceAll(
@@ -69,17 +70,18 @@ for (const { preset, name, steps, prices = cases.prices, ...options } of cases.b
       }
       assert.equal(await response.text(), step.received ?? text);
       const [submission] = cluster.bodies("/jobs");
-      const [{ cost, usage_id }] = cluster.bodies("/completed");
-      const month = ({ tokens, microusd }) => ({ tokens, microusd });
-      const charges = cluster.bodies("/charge").map((it) => ({ ...it, cost: month(it.cost) }));
+      const [{ cost, fit, usage_id }] = cluster.bodies("/completed");
+      const charges = brief(cluster.bodies("/charge"));
       assert.deepEqual([usage_id, charges], [step.usage_id, step.charges ?? []]);
       const seen = {
         estimate: submission.cost,
         cost_max: submission.cost_max ?? null,
+        estimate_fit: submission.fit,
         cost,
+        fit,
         stream_options: sent,
       };
-      for (const key in seen) if (key in step) assert.deepEqual(seen[key], step[key]);
+      for (const key in seen) if (key in step) assert.deepEqual(brief(seen[key]), step[key]);
     }
     assert.equal(warnings.length, options.warnings?.length ?? 0, warnings.join());
     options.warnings?.forEach((part, at) => assert.match(warnings[at], new RegExp(part)));
@@ -98,10 +100,9 @@ test("price function gets the usage, and its error fails no read", async (t) => 
   assert.match(warnings[0], /no dollars for the model 'new'/);
 });
 
-for (const { preset, name, received, type, end, definition, ...expected } of cases.interruptions) {
+for (const { preset, name, received, type, end, ...expected } of cases.interruptions) {
   test(`${preset} interruption: ${name}`, async (t) => {
-    const defined = ({ method }) => method === "GET" && [200, definition];
-    const { cluster, quota } = await connect(t, definition ? defined : metered);
+    const { cluster, quota } = await connect(t);
     let body;
     const fetch = async () => {
       const code = end === "unsent" ? "CERT_HAS_EXPIRED" : "UND_ERR_HEADERS_TIMEOUT";
@@ -123,8 +124,8 @@ for (const { preset, name, received, type, end, definition, ...expected } of cas
     };
     await (end === "stop" ? call() : assert.rejects(call, TypeError));
     assert.deepEqual(
-      cluster.bodies("/completed").map((it) => it.cost),
-      [expected.cost],
+      cluster.bodies("/completed").map((it) => brief([it.cost, it.fit])),
+      [[expected.cost, expected.fit]],
     );
   });
 }
@@ -154,30 +155,36 @@ test("caller that stops at the finish reason is charged in full", async (t) => {
   assert.equal(cluster.bodies("/completed")[0].cost.tokens, 2200);
 });
 
-test("rate of money holds a worst case that fits", async (t) => {
-  for (const [count, held] of [
-    [3000, 3000],
-    [2999, 1000],
-  ]) {
-    const rates = [{ unit: "microusd", count, per_seconds: 3600 }];
-    const { cluster, quota } = await connect(
-      t,
-      ({ method }) => method === "GET" && [200, { rates }],
-    );
-    const options = { fetch: async () => new Response(), prices: { "*": { input: 0, output: 1 } } };
-    await quota.fetch("openai", options)(CHAT, post({ max_tokens: 3000 }));
-    assert.deepEqual(
-      ["/jobs", "/completed"].map((it) => cluster.bodies(it)[0].cost.microusd),
-      [held, 1000],
-    );
-  }
+test("worst case beyond a whole budget of money is refused", async (t) => {
+  const fields = { field: "cost_max.microusd", detail: "$1 a day" };
+  const { quota } = await connect(t, () => problem(400, "invalid_request", fields));
+  const prices = { "*": { input: 0, output: 1000 } };
+  const limited = quota.fetch("openai", { fetch: assert.fail, prices });
+  const response = await limited(CHAT, post({ max_tokens: 1500 }));
+  const { error } = await response.json();
+  assert.deepEqual([response.status, error.code], [429, "fermata_over_budget"]);
+  assert.match(error.message, /worst case of \$1\.50 exceeds a whole budget \(\$1 a day\); lower/);
+});
+
+test("worst case that is not reserved is logged once", async (t) => {
+  const { quota, warnings } = await connect(t, fitting({}, ["tokens"]));
+  const limited = quota.fetch("openai", { fetch: async () => new Response() });
+  for (let count = 0; count < 2; count++) await limited(CHAT, post({ max_tokens: 1500 }));
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0], /a whole budget of tokens, so only its estimate is reserved/);
+});
+
+test("money is shown as dollars", async () => {
+  const { formatDollars } = await importSource("vendors/metered-cost");
+  const { dollars } = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
+  assert.deepEqual(Object.values(dollars).map(formatDollars), Object.keys(dollars));
 });
 
 test("deletion is free without prices, and ends the reservation", async (t) => {
   const { cluster, quota } = await connect(t);
   const limited = quota.fetch("openai", { fetch: async () => new Response() });
   await limited("http://vendor.invalid/v1/responses/r", { method: "DELETE" });
-  assert.deepEqual(cluster.bodies("/jobs")[0].cost_max, { tokens: 0, microusd: 0 });
+  assert.deepEqual(brief(cluster.bodies("/jobs")[0].cost_max), { tokens: 0, microusd: 0 });
   const [{ cost, if_known }] = cluster.bodies("/charge");
   assert.deepEqual([cost, if_known], [{}, true]);
 });
@@ -188,17 +195,6 @@ test("failed charge fails no read", async (t) => {
   const fetch = async () => new Response(result("big"));
   assert.equal(await (await quota.fetch("anthropic", { fetch })(RESULTS)).text(), result("big"));
   assert.match(warnings.join(), /until it is read again/);
-});
-
-test("quota without a budget gets no worst case", async (t) => {
-  const rates = [{ unit: "tokens", count: 1e6, per_seconds: 60 }];
-  const { cluster, quota } = await connect(t, ({ method }) => method === "GET" && [200, { rates }]);
-  const limited = quota.fetch("anthropic", { fetch: async () => new Response(null) });
-  await limited("http://vendor.invalid/v1/messages", {
-    method: "POST",
-    body: '{"max_tokens":5000}',
-  });
-  assert.equal(cluster.bodies("/jobs")[0].cost_max, undefined);
 });
 
 test("missing or old price package says how to install it", (t) => {

@@ -40,7 +40,7 @@ async function setUp(t, max, override = () => {}, options = {}) {
   };
   const cluster = await node(t, (request) => {
     const { path, body } = request;
-    const [, id] = /^\/v1\/jobs\/(.+)\/(completed|cancel)$/.exec(path) ?? [];
+    const [, id] = /^\/v1\/jobs\/(.+)\/(completed|withdraw)$/.exec(path) ?? [];
     return (
       override(request) || (path === "/v1/jobs" ? submit(body) : id && end(jobs.get(id), body))
     );

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata } from "fermata-client";
-import { eventually, node } from "./stand-in.mjs";
+import { eventually, fitting, node } from "./stand-in.mjs";
 
 const stored = (definition) => (request) => request.method === "GET" && [200, definition];
 
-function send(quota, options) {
+function send(quota) {
   const fetch = async () => new Response(null);
   const init = { method: "POST", body: '{"model": "m", "max_tokens": 5000}' };
-  return quota.fetch("openai", { fetch, ...options })("http://vendor.invalid/v1/responses", init);
+  return quota.fetch("openai", { fetch })("http://vendor.invalid/v1/responses", init);
 }
 
 test("invalid argument is named", async (t) => {
@@ -54,20 +54,15 @@ test("report has camel case fields, and keeps the names of units", async (t) => 
   assert.deepEqual(report, { tenants: [{ tenant: "a_b", waitMaxMs: 1, units }] });
 });
 
-test("units without a rate are sent", async (t) => {
-  const cluster = await node(t, stored({ usage: { units: ["microusd", "tokens"] } }));
-  await send(new Fermata(cluster.url).quota("q"), { prices: { "*": { input: 2 } } });
-  assert.deepEqual(cluster.bodies("/v1/jobs")[0].cost, { tokens: 1001, microusd: 2002 });
-});
-
-for (const units of [[], ["microusd"]]) {
-  test(`money without a limit needs no price: ${units.length} declared`, async (t) => {
-    const cluster = await node(t, stored({ units, usage: { units: ["microusd"] } }));
+for (const units of [{}, { microusd: "unlimited" }]) {
+  const declared = Object.keys(units).length;
+  test(`money without a limit needs no price: ${declared} declared`, async (t) => {
+    const cluster = await node(t, fitting(units));
     const warn = t.mock.fn();
     const response = await send(new Fermata({ url: cluster.url, logger: { warn } }).quota("q"));
     assert.equal(response.status, 200);
     await eventually(() => cluster.bodies("/completed").length);
-    assert.equal(warn.mock.callCount(), units.length);
+    assert.equal(warn.mock.callCount(), declared);
   });
 }
 

@@ -174,7 +174,7 @@ test("cancelled waiter is an ApiError, and gives up a slot that it just got", as
   let job = { state: "aborted", reason: "cancelled", ended_at: "2027" };
   const cluster = await node(t, ({ path }) => {
     if (path.endsWith("/take")) return problem(409, "final");
-    return !path.endsWith("/completed") && [200, job];
+    return !path.endsWith("/withdraw") && [200, job];
   });
   const quota = new Fermata(cluster.url).quota("q");
   const cancelled = { name: "ApiError", status: 409, code: "final" };
@@ -182,7 +182,7 @@ test("cancelled waiter is an ApiError, and gives up a slot that it just got", as
   await assert.rejects(quota.acquire(), cancelled);
   job = { state: "active", attempt: 1, cancel: true };
   await assert.rejects(quota.acquire(), cancelled);
-  assert.equal(cluster.bodies("/completed").length, 1);
+  assert.equal(cluster.bodies("/withdraw").length, 1);
 });
 
 test("permit's timeout has the quota and the cluster's cause and delay", async (t) => {
@@ -219,29 +219,14 @@ test("rejected field is named", async (t) => {
   });
 });
 
-test("abort blocks the ID of a submission that has not arrived", async (t) => {
-  let isBlocked = false;
-  const cluster = await node(t, (request) => {
-    if (request.body?.confirm_immediate) return HANG;
-    isBlocked ||= isSubmission(request);
-    return !isBlocked && request.path.endsWith("/cancel") && problem(404, "unknown_job");
-  });
+test("abort withdraws a submission that has not arrived", async (t) => {
+  const cluster = await node(t, (request) => isSubmission(request) && HANG);
   const controller = new AbortController();
   const permit = new Fermata(cluster.url).quota("q").acquire({ signal: controller.signal });
-  await eventually(() => cluster.requests.length);
+  const { id } = await eventually(() => cluster.bodies("/v1/jobs")[0]);
   controller.abort(new Error("mine"));
   await assert.rejects(permit, /mine/);
-  const [submission, blocker] = cluster.bodies("/v1/jobs");
-  assert.ok(blocker.id === submission.id && blocker.delay_s > 0);
-  assert.equal(cluster.bodies("/cancel").length, 2);
-});
-
-test("job whose lease expired in the queue is submitted again", async (t) => {
-  const ended = [[201, { state: "aborted", reason: "lease_expired", ended_at: "2027" }]];
-  const cluster = await node(t, (request) => isSubmission(request) && ended.pop());
-  const id = await new Fermata(cluster.url).quota("q").run((permit) => permit.id);
-  const [first, second] = cluster.bodies("/v1/jobs");
-  assert.ok(id === second.id && id !== first.id);
+  assert.deepEqual(cluster.bodies(`/${id}/withdraw`), [{ quota: "q" }]);
 });
 
 test("cancelling a job that has ended returns it", async (t) => {
@@ -268,21 +253,24 @@ test("throttled permit leaves no job in the queue", async (t) => {
   permit.throttled(1500);
   await Promise.all([permit.release(), permit[Symbol.asyncDispose]()]);
   const throttled = { retry_after_s: 1.5 };
-  assert.deepEqual(cluster.bodies("/completed"), [{ attempt: 1, code: 0, throttled }]);
-  assert.equal(cluster.bodies("/cancel").length, 1);
+  assert.deepEqual(cluster.bodies("/completed"), [
+    { attempt: 1, code: 0, throttled, lenient: true },
+  ]);
+  assert.equal(cluster.bodies("/withdraw").length, 1);
   assert.throws(() => permit.settle({ tokens: 1 }), /already released/);
 });
 
-test("settlement in an unknown unit still releases the permit", async (t) => {
-  const cluster = await node(t, ({ path, body }) => {
-    if (path === "/v1/quotas/q") return [200, { rates: [{ unit: "tokens", count: 9 }] }];
-    return body?.cost?.typo && problem(400, "invalid_request", { field: "cost" });
-  });
+test("leader's warning about a settlement is logged", async (t) => {
+  const completed = [200, { state: "complete", warnings: ["dropped typo"] }];
+  const cluster = await node(t, ({ body }) => body?.lenient && completed);
   const warn = t.mock.fn();
   const quota = new Fermata({ url: cluster.url, logger: { warn } }).quota("q");
   await quota.run((permit) => permit.settle({ tokens: 1.5, typo: 1 }));
-  assert.deepEqual(cluster.bodies("/completed").at(-1).cost, { tokens: 2 });
-  assert.equal(warn.mock.callCount(), 1);
+  assert.deepEqual(
+    cluster.bodies("/completed").map((it) => it.cost),
+    [{ tokens: 2, typo: 1 }],
+  );
+  assert.match(warn.mock.calls[0].arguments[0], /releasing permit \S+: dropped typo/);
 });
 
 for (const [status, code, hasHint] of [

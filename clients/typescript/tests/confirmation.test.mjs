@@ -9,7 +9,6 @@ async function offered(t, confirm, repeats = [], options = {}) {
   const submissions = [QUEUED, ...repeats];
   const cluster = await node(t, ({ path, body }) => {
     if (path.endsWith("/started")) return confirm(body);
-    if (path.endsWith("/cancel")) return [200, { state: "active", attempt: 1 }];
     if (path !== "/v1/jobs") return undefined;
     const [status, job] = submissions.shift();
     return [status, { id: body.id, ...job }];
@@ -37,17 +36,11 @@ test("requeued start is confirmed again", async (t) => {
   assert.equal(cluster.bodies("/completed")[0].attempt, 2);
 });
 
-test("job that ended before its confirmation is no permit", async (t) => {
-  const ended = [200, { state: "aborted", reason: "cancelled", ended_at: "2027" }];
-  const { permit } = await offered(t, () => problem(409, "final"), [ended]);
-  await assert.rejects(permit, /was cancelled while it waited/);
-});
-
-test("caller that leaves during the confirmation returns the cost", async (t) => {
+test("caller that leaves during the confirmation withdraws the job", async (t) => {
   const controller = new AbortController();
   const { cluster, permit } = await offered(t, () => HANG, [], { signal: controller.signal });
   await eventually(() => cluster.bodies("/started").length);
   controller.abort(new Error("mine"));
   await assert.rejects(permit, /mine/);
-  assert.deepEqual((await eventually(() => cluster.bodies("/completed")[0])).cost, { requests: 0 });
+  assert.equal(cluster.bodies("/withdraw").length, 1);
 });

@@ -22,16 +22,15 @@ async function setUp(t, options) {
   const warnings = [];
   const logger = { warn: (message) => warnings.push(message) };
   const fermata = new Fermata({ url: cluster.url, failOpen: true, logger, ...options });
-  const hasWarned = () => warnings.some((it) => /failing open.*"q".*not be renewed/.test(it));
+  const hasWarned = (cause = "not be renewed") =>
+    warnings.some((it) => new RegExp(`failing open.*"q".*${cause}`).test(it));
   return { state, cluster, quota: fermata.quota("q"), hasWarned };
 }
 
-const ended = (job) => (request) => {
-  if (request.path.endsWith("/heartbeat")) return problem(409, "final");
-  return request.method === "GET" && request.path.startsWith("/v1/jobs/") && job;
-};
-const aborted = (fields) => ended([200, { state: "aborted", ended_at: "2027", ...fields }]);
-const cancelling = ({ path }) => path.endsWith("/heartbeat") && [200, { cancel: true }];
+const aborted =
+  (fields) =>
+  ({ path }) =>
+    path.endsWith("/heartbeat") && problem(409, "final", { job: { state: "aborted", ...fields } });
 
 test("running work", { concurrency: true }, async (t) => {
   const tests = [];
@@ -39,13 +38,10 @@ test("running work", { concurrency: true }, async (t) => {
 
   for (const [name, respond, isLost] of [
     ["only expired", aborted({ reason: "lease_expired" }), false],
-    ["is forgotten", ended(problem(404, "unknown_job")), false],
-    ["was cancelled", aborted({ reason: "cancelled" }), true],
     ["was cancelled and expired", aborted({ reason: "lease_expired", cancel: true }), true],
-    ["is being cancelled", cancelling, true],
   ]) {
     add(`outlasts an outage, and ${isLost ? "stops" : "goes on"} if its job ${name}`, async (t) => {
-      const { state, cluster, quota, hasWarned } = await setUp(t);
+      const { state, quota, hasWarned } = await setUp(t);
       const permit = await quota.acquire({ leaseMs: LEASE_MS });
       state.respond = () => NO_LEADER;
       await eventually(hasWarned);
@@ -54,10 +50,7 @@ test("running work", { concurrency: true }, async (t) => {
       if (isLost) {
         await eventually(() => permit.signal.reason instanceof LeaseLost);
       } else {
-        await eventually(() => cluster.requests.some(({ path }) => path.endsWith(permit.id)));
-        // Round trips through the worker, which a loss would have overtaken.
-        for (let round = 0; round < 3; round++)
-          await eventually(() => quota.run((it) => it.fencingToken));
+        await eventually(() => hasWarned("expired during an outage"));
         assert.equal(permit.signal.aborted, false);
       }
       await permit.release();

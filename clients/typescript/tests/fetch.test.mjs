@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Fermata, LeaseLost } from "fermata-client";
-import { eventually, node, problem, serve } from "./stand-in.mjs";
+import { brief, eventually, fitting, node, problem, serve } from "./stand-in.mjs";
 
 const JSON_TYPE = { "content-type": "application/json" };
 const REFUSAL = [429, { error: "slow down" }, { "retry-after": "7" }];
@@ -12,12 +12,6 @@ async function setUp(t, respond, override) {
   const quota = new Fermata({ url: cluster.url, unavailableTimeoutMs: 50 }).quota("q");
   return { vendor, cluster, quota, completions: () => cluster.bodies("/completed") };
 }
-
-const counting =
-  (...units) =>
-  ({ method, path }) =>
-    method === "GET" &&
-    path === "/v1/quotas/q" && [200, { rates: units.map((unit) => ({ unit, count: 900 })) }];
 
 const endless = (_, response) => void response.write("first");
 
@@ -62,7 +56,7 @@ test("delay beyond the timeout returns the vendor's refusal", async (t) => {
 
 test("overload pauses only its request and keeps its status", async (t) => {
   const overload = () => [529, "busy", { "retry-after-ms": "50" }];
-  const { vendor, quota, completions } = await setUp(t, overload, counting("tokens"));
+  const { vendor, quota, completions } = await setUp(t, overload);
   const began = performance.now();
   const response = await quota.fetch("anthropic", { maxRetries: 2 })(vendor.url);
   assert.ok(performance.now() - began >= 95);
@@ -96,33 +90,19 @@ test("rejection is a final response that names fermata", async (t) => {
 });
 
 test("cost option adds to the estimate", async (t) => {
-  const { vendor, cluster, quota } = await setUp(t, () => [204], counting("images", "tokens"));
+  const { vendor, cluster, quota } = await setUp(t, () => [204]);
   const cost = { images: 2, tokens: 1 };
   await quota.fetch({ estimate: () => ({ tokens: 5 }) }, { cost })(vendor.url);
   assert.deepEqual(cluster.bodies("/v1/jobs")[0].cost, { images: 2, tokens: 5 });
 });
 
-test("dropped unit is reported once, and counts soon after the quota gains it", async (t) => {
-  let unit = "token";
-  const vendor = await serve(t, () => [204]);
-  const cluster = await node(t, ({ path, body }) => {
-    if (path === "/v1/quotas/q") return [200, { rates: [{ unit, count: 900 }] }];
-    const isUnknown = body?.cost?.tokens && unit !== "tokens";
-    return isUnknown && problem(400, "invalid_request", { field: "cost" });
-  });
+test("unit that the estimate lacks is reported once", async (t) => {
+  const cluster = await node(t, fitting({ token: "rate", requests: "rate" }));
   const warn = t.mock.fn();
   const quota = new Fermata({ url: cluster.url, logger: { warn } }).quota("q");
-  const send = () => quota.fetch({ estimate: () => ({ tokens: 5 }) })(vendor.url);
-  const began = performance.now();
-  await send();
-  await send();
-  unit = "tokens";
-  await eventually(async () => {
-    await Promise.all([send(), send()]);
-    return cluster.bodies("/v1/jobs").at(-1).cost.tokens;
-  });
-  const reads = () => cluster.bodies("/v1/quotas/q").length;
-  assert.ok(reads() <= 1 + (performance.now() - began) / 2000);
+  const fetch = async () => new Response();
+  const limited = quota.fetch({ estimate: () => ({ tokens: 5 }) }, { fetch });
+  for (let count = 0; count < 2; count++) await limited("http://vendor.invalid");
   assert.equal(warn.mock.callCount(), 1);
   assert.match(warn.mock.calls[0].arguments[0], /"q" counts token, but the estimate has tokens/);
 });
@@ -144,27 +124,23 @@ test("lost lease aborts the request", async (t) => {
 
 test("refused request keeps its job and is sent again", async (t) => {
   const responses = [REFUSAL, [200, "done"]];
-  const { vendor, cluster, quota, completions } = await setUp(
-    t,
-    () => responses.shift(),
-    counting("tokens"),
-  );
+  const { vendor, cluster, quota, completions } = await setUp(t, () => responses.shift());
   const body = JSON.stringify({ model: "m", max_tokens: 40 });
   const request = new Request(vendor.url, { method: "POST", headers: JSON_TYPE, body });
   assert.equal(await (await quota.fetch("openai")(request)).json(), "done");
   assert.deepEqual(vendor.bodies("/"), Array(2).fill({ model: "m", max_tokens: 40 }));
   const [first, second] = cluster.bodies("/v1/jobs");
   assert.deepEqual(first, second);
-  assert.deepEqual(completions(), [
-    {
-      attempt: 1,
-      code: 1,
-      description: "withdrawn",
-      cost: { tokens: 0 },
-      throttled: { retry_after_s: 7 },
-      refused: {},
-    },
-    { attempt: 2, code: 0, cost: { tokens: 41 } },
+  const reports = completions().map(({ attempt, description, cost, throttled, refused }) => [
+    attempt,
+    description,
+    cost.tokens,
+    throttled,
+    refused,
+  ]);
+  assert.deepEqual(reports, [
+    [1, "withdrawn", 0, { retry_after_s: 7 }, {}],
+    [2, undefined, 41, undefined, undefined],
   ]);
 });
 
@@ -187,9 +163,11 @@ test("permanent refusal reaches the caller and starts no backoff", async (t) => 
   const response = await quota.fetch("openai")(vendor.url);
   assert.equal(response.headers.get("x-should-retry"), "false");
   assert.deepEqual(await response.json(), body);
-  assert.deepEqual(completions(), [
-    { attempt: 1, code: 1, description: "HTTP 429", cost: { requests: 1 } },
-  ]);
+  const [{ code, description, cost, throttled }] = brief(completions());
+  assert.deepEqual(
+    [code, description, cost, throttled],
+    [1, "HTTP 429", { requests: 1, tokens: 0, microusd: 0 }, undefined],
+  );
 });
 
 test("timeout is a 429 and an outage a 503", async (t) => {
@@ -200,21 +178,4 @@ test("timeout is a 429 and an outage a 503", async (t) => {
   refusal = problem(503, "no_leader");
   assert.equal((await quota.fetch()(vendor.url)).status, 503);
   assert.deepEqual(vendor.requests, []);
-});
-
-test("estimate is fitted to the quota, and the excess is settled", async (t) => {
-  const definition = { reserve_percent: 20, rates: [{ unit: "tokens", count: 900, burst: 100 }] };
-  const { vendor, cluster, quota, completions } = await setUp(
-    t,
-    () => [200, {}],
-    ({ path, body }) => {
-      if (path === "/v1/quotas/q") return [200, definition];
-      return body?.cost?.images && problem(400, "invalid_request", { field: "cost" });
-    },
-  );
-  const limited = quota.fetch({ estimate: () => ({ tokens: 500, images: 1 }) }, { priority: -1 });
-  for (let round = 0; round < 2; round++) await (await limited(vendor.url)).text();
-  const costs = (bodies) => bodies.map(({ cost }) => cost);
-  assert.deepEqual(costs(cluster.bodies("/v1/jobs")), Array(2).fill({ tokens: 80 }));
-  assert.deepEqual(costs(completions()), Array(2).fill({ tokens: 500 }));
 });

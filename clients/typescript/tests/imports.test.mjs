@@ -42,12 +42,7 @@ test("submitting evaluates neither the meters nor the worker", async (t) => {
   const fermata = new module.exports.Fermata(cluster.url);
   await fermata.submit("sync");
   await fermata.task("sync", () => {}).submit();
-  // The export `presets` is an object, so it and its functions exist from the start.
-  const presets = ["estimates", "inputs", "presets", "refusals", "tally"];
-  assert.deepEqual(
-    optional(),
-    presets.map((name) => `vendors/${name}`),
-  );
+  assert.deepEqual(optional(), []);
 
   fermata.quota("q").fetch();
   fermata.worker();

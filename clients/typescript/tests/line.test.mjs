@@ -49,7 +49,7 @@ test("backlog queues one permit of each tenant and 256 more, and delays no other
   await quota.run(() => {}, { tenant: "free" });
   await assert.rejects(quota.acquire({ tenant: "t0", timeoutMs: 10 }), QuotaTimeout);
   await abort();
-  assert.deepEqual([queue.size, cluster.bodies("/cancel").length], [259, 259]);
+  assert.deepEqual([queue.size, cluster.bodies("/withdraw").length], [259, 259]);
 });
 
 test("beyond 5,000 tenants, a newcomer gets an attempt that does not queue", async (t) => {

@@ -20,10 +20,10 @@ function loadShortened() {
 
 const { Fermata } = loadShortened();
 const state = "queued";
+const summary = "no slot is free";
 const gates = [
-  { gate: "slot", open: false, running: 1, amount: 1, holders: ["holder"] },
-  { gate: "rate", open: false, name: 'requests/1m of quota "org"', max: 5, opens_at: "2027" },
-  { gate: "rate", open: true, id: "unrelated" },
+  { gate: "slot", open: false },
+  { gate: "rate", open: false },
 ];
 
 /** Every permit waits, unless it has a priority. */
@@ -46,7 +46,7 @@ async function setUp(t, why, override = () => {}) {
 }
 
 test("long waits log the cluster's explanation, rarely for each quota", async (t) => {
-  const why = { state, gates, position: 2 };
+  const why = { state, gates, summary };
   const { cluster, warnings, wait, controller } = await setUp(t, [200, why]);
   const began = performance.now();
   const calls = [wait("takes", "take"), ...Array.from({ length: 300 }, () => wait("q", "acquire"))];
@@ -54,14 +54,11 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
   await eventually(() => about("q").length >= 3 && about("takes").length > 0);
   controller.abort();
   await Promise.all(calls);
-  const cause =
-    "no slot is free (1 of 1 in use, held by holder); " +
-    'requests/1m of quota "org" (5 requests) has no room until 2027; jobs ahead of it: 2';
   const [{ id }] = cluster.bodies("/v1/jobs");
   const counts = "waiting calls: 300, in the cluster's queue: 257";
   assert.match(about("q")[0].message, /^fermata: still waiting for quota "q" after \d+ s \(/);
-  assert.ok(about("q").at(-1).message.endsWith(`(${counts}); job ${id}: ${cause}`));
-  assert.ok(about("takes")[0].message.endsWith(`job take: ${cause}`));
+  assert.ok(about("q").at(-1).message.endsWith(`(${counts}); job ${id}: ${summary}`));
+  assert.ok(about("takes")[0].message.endsWith(`job take: ${summary}`));
   about("q").forEach(({ at }, count) =>
     assert.ok(at - began >= LONG_WAIT_MS + count * INTERVAL_MS),
   );
@@ -69,7 +66,7 @@ test("long waits log the cluster's explanation, rarely for each quota", async (t
 
 test("call in the process's line is explained by a job in the cluster", async (t) => {
   const isFull = ({ body }) => body?.tenant === "late" && problem(429, "queue_full");
-  const { cluster, warnings, wait, controller } = await setUp(t, [200, { state, gates }], isFull);
+  const { cluster, warnings, wait, controller } = await setUp(t, [200, { state, summary }], isFull);
   const calls = [wait("q", "acquire", { tenant: "late" }), wait("q", "acquire")];
   await eventually(() => warnings.length);
   controller.abort();
@@ -92,9 +89,9 @@ for (const [response, cause] of [
   });
 }
 
-for (const gate of gates.slice(0, 2)) {
+for (const gate of gates) {
   test(`only a wait for a slot counts this process's permits: ${gate.gate}`, async (t) => {
-    const why = { state, gates: [{ ...gate, tenant: "acme" }] };
+    const why = { state, summary, gates: [gate] };
     const { cluster, warnings, wait, controller } = await setUp(t, [200, why]);
     const other = new Fermata({ url: cluster.url, unavailableTimeoutMs: 20_000 });
     const hold = (name) => other.quota(name).acquire({ priority: 1 });
@@ -109,17 +106,5 @@ for (const gate of gates.slice(0, 2)) {
       "; this process holds 2 of the quota's permits, so the call may be waiting for its own " +
       "caller: finish the open stream or permit first, or raise `max`";
     assert.equal(explained().message.endsWith(hint), gate.gate === "slot");
-    assert.match(explained().message, gate.name ? /: requests\/1m of/ : / for tenant "acme"/);
   });
 }
-
-test("money is shown as dollars", async (t) => {
-  const { dollars } = JSON.parse(readFileSync(new URL("../../tests/rates.json", import.meta.url)));
-  const gates = Object.values(dollars).map((max) => ({ gate: "rate", unit: "microusd", max }));
-  const { warnings, wait, controller } = await setUp(t, [200, { state, gates }]);
-  const call = wait("q", "acquire");
-  await eventually(() => warnings.length);
-  controller.abort();
-  await call;
-  assert.deepEqual(warnings[0].message.match(/\$[\d,.]+/g), Object.keys(dollars));
-});

@@ -2,12 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Fermata } from "fermata-client";
-import { eventually, metered, node, problem } from "./stand-in.mjs";
+import { node } from "./stand-in.mjs";
 
 const headers = { "X-RateLimit-Limit-Minute": "60", "Retry-After": "0" };
 const READINGS = [{ unit: "requests", limit: 60, per_seconds: 60 }];
-
-const stored = (definition) => (request) => request.method === "GET" && [200, definition];
 
 function send(quota, statuses, options) {
   const fetch = async () => new Response(null, { status: statuses.shift(), headers });
@@ -15,30 +13,9 @@ function send(quota, statuses, options) {
   return quota.fetch("openai", { fetch, ...options })("http://vendor.invalid/v1/responses", init);
 }
 
-test("new parent is charged and followed", async (t) => {
-  const ancestors = [];
-  const cluster = await node(t, (request) => {
-    if (request.path.endsWith("/org"))
-      return [200, { ...metered(request)[1], follow_vendor: true }];
-    if (request.path.endsWith("/deleted")) return problem(404, "unknown_pool");
-    return stored({ usage: { ancestors } })(request);
-  });
-  const quota = new Fermata(cluster.url).quota("q");
-  await send(quota, [200]);
-  ancestors.push("deleted", "org");
-  const cost = await eventually(async () => {
-    await send(quota, [200], { prices: { "*": { input: 2 } } });
-    const { cost } = cluster.bodies("/v1/jobs").at(-1);
-    return cost.tokens && cost;
-  });
-  assert.deepEqual(cost, { tokens: 1000, microusd: 2000, "cap:q": 5000 });
-  const reports = cluster.bodies("/completed");
-  assert.deepEqual([reports[0].vendor, reports.at(-1).vendor], [undefined, READINGS]);
-});
-
 for (const tenantAccounts of [false, true]) {
   test(`limits are reported only for a shared account: ${tenantAccounts}`, async (t) => {
-    const cluster = await node(t, stored({ follow_vendor: true }));
+    const cluster = await node(t);
     const quota = new Fermata(cluster.url).quota("q");
     await send(quota, [429, 200], { tenantAccounts });
     await quota.run((permit) => {

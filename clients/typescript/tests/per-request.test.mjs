@@ -71,7 +71,7 @@ test("estimate follows recent outputs, and uncounted money and batches warn once
 });
 
 test("model without a price fails only if money is counted", async (t) => {
-  const { client } = await setUp(t, (it) => it.path.endsWith("/q") && metered(it));
+  const { client } = await setUp(t, (it) => it.body?.quota === "q" && metered(it));
   const prices = { big: { input: 1 } };
   assert.ok((await (await client({ prices, quota: "free" })({ model: "small" })).json()).usage);
   const { error } = await (await client({ prices })({ model: "small" })).json();
@@ -86,9 +86,11 @@ test("only a request that was not sent is refunded", async (t) => {
     await assert.rejects(client({ fetch: fail })({ max_tokens: 500 }), /fetch failed/);
   }
   assert.deepEqual(
-    cluster.bodies("/completed").map((it) => it.cost.tokens),
-    // The budget keeps the worst case, which includes the input.
-    [0, 520],
+    cluster.bodies("/completed").map((it) => [it.cost.tokens, it.fit.incomplete]),
+    [
+      [0, undefined],
+      [500, true],
+    ],
   );
 });
 
@@ -105,23 +107,18 @@ test("unread response is released when it ends, or else when it is dropped", asy
 });
 
 test("wait that outlasts the timeout fails early", async (t) => {
-  const gate = {
-    gate: "rate",
-    name: "tokens/month",
-    open: false,
-    opens_at: "2027-01-01T00:00:00.000Z",
+  const wait = {
+    message: "no tokens",
+    retry_after_ms: 9e7,
+    times_out: true,
+    cost_max_too_high: true,
   };
-  const why = {
-    gates: [{ ...gate, name: "tokens/1m", opens_at: "2026-12-30T00:00:00.000Z" }, gate],
-    cause: { message: "tokens/1m is used up" },
-    times_out_at: "2026-12-31T00:00:00.000Z",
-  };
-  const { cluster, client } = await setUp(t, ({ path }) =>
-    path === "/v1/jobs" ? QUEUED : path.endsWith("/why") && [200, why],
-  );
+  const { cluster, client } = await setUp(t, ({ path, body }) => {
+    if (path === "/v1/jobs") return QUEUED;
+    return body?.explain && [200, { waits: [{ id: body.explain[0], ...wait }] }];
+  });
   const response = await client()({});
-  assert.equal(response.status, 429);
-  assert.match(await response.text(), /tokens\/month/);
-  assert.ok(response.headers.get("retry-after") > 86_400);
-  assert.equal(cluster.bodies("/cancel").length, 1);
+  assert.deepEqual([response.status, response.headers.get("retry-after")], [429, "90000"]);
+  assert.match(await response.text(), /granted no permit: no tokens; lower .* reserveMax: false/);
+  assert.equal(cluster.bodies("/withdraw").length, 1);
 });

@@ -32,8 +32,7 @@ for (const { preset, name, status, headers, body, refusal } of cases.refusals) {
 
 for (const { preset, name, estimate, body, sse, cost } of cases.usage) {
   test(`${preset} usage: ${name}`, async (t) => {
-    const rates = Object.keys(cost).map((unit) => ({ unit, count: 1000 }));
-    const cluster = await node(t, ({ method }) => method === "GET" && [200, { rates }]);
+    const cluster = await node(t);
     const text = sse ?? JSON.stringify(body);
     const headers = { "content-type": sse ? "text/event-stream" : "application/json" };
     // One byte per chunk splits every line and character.
@@ -78,10 +77,7 @@ for (const { preset, name, method, headers, models = ["a"], ...rest } of cases.r
 for (const { preset, name, headers, vendor } of cases.readings) {
   test(`${preset} readings: ${name}`, async (t) => {
     t.mock.method(Date, "now", () => cases.now * 1000);
-    const cluster = await node(
-      t,
-      ({ method }) => method === "GET" && [200, { follow_vendor: true }],
-    );
+    const cluster = await node(t);
     const fetch = async () => new Response(null, { headers });
     await new Fermata(cluster.url).quota("q").fetch(preset, { fetch })("http://vendor.invalid");
     assert.deepEqual(cluster.bodies("/completed")[0].vendor ?? null, vendor);
@@ -100,11 +96,11 @@ for (const { preset, name, method, path, request, status, body, sse, ...expected
     const init = { method, body: request && JSON.stringify(request) };
     const response = await limited(`http://vendor.invalid${path}`, init);
     await response.text();
-    const [{ cost, throttled }] = cluster.bodies("/completed");
+    const [{ cost, fit, throttled }] = cluster.bodies("/completed");
     assert.deepEqual(
       [
         response.status,
-        cost["cap:q"] ?? cost.tokens,
+        fit.short_term?.tokens ?? cost.tokens,
         cost.tokens,
         cost.microusd,
         throttled?.retry_after_s,

@@ -73,18 +73,19 @@ export async function node(t, override = () => {}, headers = {}) {
     const { path, body } = request;
     requests.push(request);
     const overridden = override(request);
-    if (overridden) return overridden;
+    if (overridden && !overridden.fitted) return overridden;
     if (path === "/v1/jobs") {
       const attempt = (attempts.get(body.id) ?? 0) + 1;
       attempts.set(body.id, attempt);
       const start_index = { index: attempt, ordinal: 0 };
-      return [201, { id: body.id, state: "active", attempt, cost: body.cost, start_index }];
+      return [201, { id: body.id, state: "active", attempt, start_index, ...overridden }];
     }
     if (path.startsWith("/v1/watches/")) return watches.poll(path, body);
     if (path === "/v1/cluster/leader") return [200, { leader: { term: 1 } }];
     if (body?.tenants) return [200, { failures: [], rates: { unit: [] } }];
     if (body?.throttled) return [200, { state: "queued" }];
-    if (/completed|cancel/.test(path)) return [200, { state: "complete", ended_at: "2027" }];
+    if (/completed|cancel|withdraw/.test(path))
+      return [200, { state: "complete", ended_at: "2027" }];
     return [200, { granted: body?.count }];
   };
   const server = await serve(
@@ -112,12 +113,12 @@ class Watches {
   #reached = new Map();
   #watches = new Map();
 
-  poll(id, { new: isNew, start, end, remove, wait_ms }) {
+  poll(id, { new: isNew, start, end, explain = [], remove, wait_ms }) {
     if (isNew) this.#watches.set(id, { jobs: new Set() });
     const watch = this.#watches.get(id);
     watch.respond?.([200, { jobs: [] }]);
     for (const job of remove) watch.jobs.delete(job);
-    for (const job of [...start, ...end]) watch.jobs.add(job);
+    for (const job of [...start, ...end, ...explain]) watch.jobs.add(job);
     return new Promise((resolve) => {
       watch.respond = resolve;
       this.#flush(watch, wait_ms === 0);
@@ -140,14 +141,21 @@ class Watches {
   }
 }
 
-/** Gives a node's quotas a short rate and a month of tokens, and a month of money. */
-export function metered({ method, path }) {
-  const rates = [
-    { unit: "tokens", count: 1e6, per_seconds: 60 },
-    { unit: "tokens", count: 1e9, period: "month" },
-    { unit: "microusd", count: 1e9, period: "month" },
-  ];
-  const windows = ["cap:q", "quota:q/tokens/month", "quota:q/microusd/month"];
-  const usage = { rates: windows.map((window) => ({ window })) };
-  return method === "GET" && path.startsWith("/v1/quotas/") && [200, { rates, usage }];
-}
+/** An override that says how it has fitted an estimate, and leaves the grant to the node. */
+export const fitting =
+  (units, unreserved) =>
+  ({ path, body }) => {
+    if (path !== "/v1/jobs" || !body.fit) return undefined;
+    const isLimited = (unit) => (units[unit] ?? "unlimited") !== "unlimited";
+    if (!body.fit.unknown?.some(isLimited)) return { fitted: { units, unreserved } };
+    return problem(400, "invalid_request", { field: "fit.unknown" });
+  };
+
+/** Gives a node's quotas budgets of tokens and money. */
+export const metered = fitting({ tokens: "budget", microusd: "budget" });
+
+/** Leaves out the parts of `tokens` at any depth. */
+export const brief = (fields) =>
+  JSON.parse(JSON.stringify(fields), (name, it) =>
+    /^(in|out)put_tokens$/.test(name) ? undefined : it,
+  );

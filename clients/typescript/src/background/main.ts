@@ -197,7 +197,7 @@ function acquire(
   const demand = { quota, cost, tenant, priority, waits, deadline, leaseS, ...call[12] };
   const held = leases.take(id);
   const start = () => {
-    const lease = held ?? new Lease(cluster, demand, (event, reason) => post([event, id, reason]));
+    const lease = held ?? new Lease(cluster, demand, (event, text) => post([event, id, text]));
     const granted = report ? lease.requeue(report, signal, wait) : lease.acquire(signal, wait);
     return granted.then((grant) => {
       leases.set(id, lease);
@@ -239,8 +239,7 @@ async function exit(reports: Map<number, Report>, done: Int32Array): Promise<voi
     // The process survives the signal if it is a container's first process.
     lease.lose(error.message);
     // Without a report, the grant has not reached the application.
-    onStarted();
-    lease.release(reports.get(id) ?? { outcome: "unused" }, onFinished);
+    lease.release(reports.get(id) ?? { outcome: "unused" }, () => {});
   }
   await allFinished();
   Atomics.store(done, 0, 1);

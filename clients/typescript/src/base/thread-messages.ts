@@ -18,28 +18,32 @@ export type Cost = Record<string, number>;
 
 export const MONEY = "microusd";
 
-/** What a preset counts for one request, before it is fitted to the quota. */
-export interface PresetCost {
-  units: Cost;
-  /** What the vendor's limiter counts, where that is not the actual use. */
-  shortTerm?: Cost;
-  /** The error if the quota counts money. */
-  unpriced?: string;
-  /** The key of a model's name whose price a trial call may still reveal. */
-  untried?: string;
-  /** The warning if the quota counts any of the units. */
-  unmetered?: string;
-  /** A batch is charged when its result is read. */
-  isBatch?: boolean;
-  /** The most that the request may cost. 0 means that it cannot spend the unit. */
-  worst?: Cost;
-  /** The part of that which follows from the request's own maximum, and is no guess. */
-  statedWorst?: Cost;
-  /** The vendor may have done more work than the client saw, so budgets keep what they reserved. */
-  isUnknown?: boolean;
-  /** Set if the work goes on at the vendor. */
+/** A cost that the leader fits to the quota. It also ends a wait for it that cannot succeed. */
+export interface Estimate {
+  /** Those of the submission, in the HTTP API's form. */
+  fields: { cost?: Cost; cost_max?: Cost; fit: object };
+  /** A permit does not wait in this process behind those of another group. */
+  group: string;
+  /** What to tell a caller whose `cost_max` is more than a budget has left. */
+  advice: string;
+}
+
+/** How the leader has fitted an estimate. */
+export interface Fitted {
+  /** What limits each unit that the quota or an ancestor defines. */
+  units?: Record<string, "budget" | "rate" | "unlimited">;
+  /** The units whose stated maximum exceeds a whole budget. */
+  unreserved?: string[];
+}
+
+/** What an attempt has cost. */
+export interface Settlement {
+  cost?: Cost;
+  /** Lets the leader fit the cost to the quota. It has the HTTP API's form. */
+  fit?: object;
+  /** Set if the work goes on elsewhere. */
   usageId?: string;
-  /** What the response says about such work. */
+  /** They are sent after the completion. */
   charges?: Charge[];
 }
 
@@ -82,13 +86,13 @@ export interface JobView {
   cancel?: boolean;
   child_counts?: ChildCounts;
   code?: number;
-  cost?: Cost;
   deduplicated?: boolean;
   description?: string;
   ended_at?: string;
   error?: string;
   /** What a summary has in place of `error`. */
   error_line?: string;
+  fitted?: Fitted;
   parent?: string;
   progress?: JobProgress;
   reason?: string;
@@ -96,6 +100,8 @@ export interface JobView {
   replaced_by?: string;
   result?: JobResult;
   retried_as?: string;
+  /** From a watch, if a limit aborted the job: the time until a new one could start. */
+  retry_after_ms?: number;
   retry_of?: string;
   start_index?: FencingToken;
   tenant?: string;
@@ -188,8 +194,8 @@ export type TakeList = [
 
 /** What only some permits have. */
 export interface PermitExtras extends Pick<TenantChoice, "tenantSource"> {
-  /** A preset's estimate, which replaces `cost` and is fitted to the quota. */
-  estimate?: PresetCost;
+  /** Replaces `cost`. */
+  estimate?: Estimate;
   /** The enclosing permit or job, whose slots it may use. */
   borrows?: string;
   /** The running attempt, if that is a worker's job. */
@@ -223,8 +229,7 @@ export type Grant = [
   /** Shared memory, which a blocked thread can read. The slot says until when the work may run. */
   page?: BigInt64Array,
   slot?: number,
-  /** Where the quota counts what its preset cannot. */
-  warnings?: string[],
+  fitted?: Fitted,
   /** The one that the cluster chose, which may be that of a permit in a related quota. */
   tenant?: string,
 ];
@@ -239,13 +244,10 @@ export interface Reading {
 }
 
 /** How the work under a permit ended. */
-export interface Report {
+export interface Report extends Settlement {
   outcome: "succeeded" | "failed" | "unused";
   /** An error's type or an HTTP status. Work that did not succeed and has none was withdrawn. */
   failure?: string;
-  cost?: Cost;
-  /** A preset's actual cost, which replaces `cost`. */
-  actualCost?: PresetCost;
   throttledMs?: number;
   readings?: Reading[];
   /** A refusal that counts toward slowing the quota. */
@@ -357,8 +359,8 @@ export type FromWorker =
   // Another cluster has taken the place of the one that it knew.
   | [type: "replaced", client: number]
   | [type: "lost", lease: number, reason: string]
-  // The work goes on without a lease, because the client fails open.
-  | [type: "unrenewed", lease: number, reason: string];
+  // A warning: the work goes on, although a renewal has failed.
+  | [type: "unrenewed", lease: number, message: string];
 
 /** An error as plain data, because a structured clone drops its class and fields. */
 export type ErrorData = Pick<Error, "name" | "message"> & Partial<ApiError & QueueFull>;

@@ -92,7 +92,7 @@ export class Line {
 
   constructor(private readonly onEmpty: () => void) {}
 
-  /** The ticket must be passed to `run` or `finish`. `deadline` ends the wait in this process. */
+  /** The ticket must be passed to `run`. `deadline` ends the wait in this process. */
   enter(key: string, signal: Signal, deadline: number): Ticket {
     let group = this.#groups.get(key);
     if (!group) this.#groups.set(key, (group = new Group(key)));
@@ -104,11 +104,6 @@ export class Line {
     else turn = this.#wait(group, place, signal, deadline);
     this.#file(group);
     return { line: this, group, place, turn, dequeued: this.#dequeued };
-  }
-
-  /** Ends a call that could have queued, and was granted at once. */
-  finish({ group }: Ticket): void {
-    this.#leave(group, true, true);
   }
 
   /** Runs `task` in its turn, and again while waiting can help. */

@@ -2,15 +2,25 @@
 import { until } from "../base/deadlines";
 import { Signal } from "../base/signal";
 import { Table } from "../base/table";
+import { jobPath } from "../base/thread-messages";
 import { now } from "../base/time";
 import { messageOf } from "../errors";
+import { bodyOf } from "../http/api-response";
 import { FAILOVER_MS } from "../http/retries";
 import type { Cluster } from "./shared";
-import { describe, needsSlot, readWhy, type Why } from "./why";
 
 const LONG_WAIT_MS = 30_000;
 const WARNING_INTERVAL_MS = 60_000;
 const CHECK_INTERVAL_MS = LONG_WAIT_MS / 30;
+
+/** The cluster's explanation of why a job waits. */
+interface Why {
+  state?: string;
+  summary?: string;
+  gates?: { gate: string; open: boolean }[];
+}
+
+type Warn = (call: number, message: string) => void;
 
 export class Wait {
   readonly began = now();
@@ -20,7 +30,12 @@ export class Wait {
   constructor(
     readonly id: number,
     readonly quota: string,
+    private readonly warnCall: Warn,
   ) {}
+
+  warn(message: string): void {
+    this.warnCall(this.id, message);
+  }
 
   get job(): string | undefined {
     return this.#job;
@@ -41,12 +56,12 @@ export class LongWaits {
 
   constructor(
     private readonly cluster: Cluster,
-    private readonly warn: (call: number, message: string) => void,
+    private readonly warn: Warn,
     private readonly countHeld: (quota: string) => number,
   ) {}
 
   add(id: number, quota: string): Wait {
-    const wait = new Wait(id, quota);
+    const wait = new Wait(id, quota, this.warn);
     this.#waits.set(id, wait);
     if (!this.#isChecking) setTimeout(this.#check, CHECK_INTERVAL_MS);
     this.#isChecking = true;
@@ -82,17 +97,24 @@ export class LongWaits {
     this.#mutedUntil.set(quota, now() + WARNING_INTERVAL_MS);
     const waitedS = Math.round((now() - began) / 1000);
     const counts = `waiting calls: ${waits.length}, in the cluster's queue: ${jobs.length}`;
-    this.warn(id, `still waiting for quota "${quota}" after ${waitedS} s (${counts}); ${cause}`);
+    oldest.warn(`still waiting for quota "${quota}" after ${waitedS} s (${counts}); ${cause}`);
   }
 
-  #explain(job: string, quota: string): Promise<string> {
-    return until(now() + FAILOVER_MS, new Signal(), (signal) => readWhy(this.cluster, job, signal))
-      .then((why) => `job ${job}: ${describe(why)}${this.#deadlockHint(why, quota)}`)
-      .catch((error) => `cannot explain job ${job}: ${messageOf(error)}`);
+  async #explain(job: string, quota: string): Promise<string> {
+    const read = (signal: Signal) =>
+      this.cluster.send({ method: "GET", path: `${jobPath(job)}/why` }, { signal });
+    try {
+      const why = bodyOf<Why>(await until(now() + FAILOVER_MS, new Signal(), read));
+      const cause = why.summary ?? `it is now ${why.state}`;
+      return `job ${job}: ${cause}${this.#deadlockHint(why, quota)}`;
+    } catch (error) {
+      return `cannot explain job ${job}: ${messageOf(error)}`;
+    }
   }
 
-  #deadlockHint(why: Why, quota: string): string {
-    const count = needsSlot(why) ? this.countHeld(quota) : 0;
+  #deadlockHint({ gates = [] }: Why, quota: string): string {
+    const needsSlot = gates.some(({ gate, open }) => gate === "slot" && !open);
+    const count = needsSlot ? this.countHeld(quota) : 0;
     if (count === 0) return "";
     return (
       `; this process holds ${count} of the quota's permits, so the call may be waiting for its ` +

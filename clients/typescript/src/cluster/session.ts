@@ -177,8 +177,7 @@ export class Session {
     this.warnRarely(message, quota, FAIL_OPEN_WARNING_INTERVAL_MS);
   }
 
-  warnUnrenewed(quota: string, reason: string): void {
-    const message = `failing open, so work under quota "${quota}" goes on although ${reason}`;
+  warnUnrenewed(message: string): void {
     this.warnRarely(message, message, FAIL_OPEN_WARNING_INTERVAL_MS);
   }
 }

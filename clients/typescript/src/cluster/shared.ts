@@ -3,7 +3,6 @@ import { Batcher } from "../http/batch";
 import { Sender } from "../http/sender";
 import { Watch } from "../http/watch";
 import { Declarations } from "./declarations";
-import { Definitions } from "./definitions";
 import { Line } from "./line";
 
 export class Cluster extends Sender {
@@ -12,7 +11,6 @@ export class Cluster extends Sender {
   /** Confirmations, completions and withdrawals, which a backlog of calls must not delay. */
   readonly releases: Batcher = new Batcher(this);
   readonly declarations: Declarations = new Declarations(this);
-  readonly definitions: Definitions = new Definitions(this);
   readonly #renewals = new Map<number, Batcher>();
   readonly #watches: Watch[] = [];
   readonly #lines = new Map<string, Line>();

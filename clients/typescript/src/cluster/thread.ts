@@ -33,7 +33,7 @@ const EXIT_WAIT_MS = 5000;
 /** The owner of a granted permit. */
 export interface Holder {
   lose(reason: string): void;
-  warnUnrenewed(reason: string): void;
+  warnUnrenewed(message: string): void;
   /** The report to send if the process ends first. */
   report(): Report;
 }

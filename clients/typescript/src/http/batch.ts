@@ -35,6 +35,8 @@ export interface PostOptions {
   began?: number;
   /** The shortest time to keep trying, even if the cluster counts as unavailable. */
   persistMs?: number;
+  /** Replaces the unavailable timeout. */
+  limitMs?: number;
   delivery?: Delivery;
   /** Binds the request to the cluster that got an earlier one. */
   follows?: Delivery;
@@ -138,6 +140,7 @@ export class Batcher {
       try {
         this.#sender.throwIfReplaced(item.epoch ?? (options.follows ?? options.delivery)?.epoch);
         item.retry ??= this.#sender.begin(item.began, options.persistMs, time);
+        if (options.limitMs) item.retry.limitMs = options.limitMs;
         items.push(item);
         count += post.weight ?? 1;
         length += post.path.length + (post.body?.length ?? 0);

@@ -87,6 +87,8 @@ interface Attempt {
 export class Sender {
   /** Absent unless the client fails open. */
   readonly outage: Outage | undefined;
+  /** When a request last failed to reach the cluster. */
+  failedAt = -Infinity;
   readonly #lone = new Semaphore(LONE_REQUESTS_MAX);
   readonly #connection: Connection;
   readonly #nodes: Nodes;
@@ -365,6 +367,7 @@ export class Sender {
     const isFutile =
       this.#respondedAt === -Infinity && seeds.every((it) => this.#untrusted.has(it));
     if (isFutile) throw this.unavailable();
+    this.failedAt = now();
     this.#failure = { message, firstAt: this.#failure?.firstAt ?? now(), lastAt: now() };
     return new Failure(message);
   }

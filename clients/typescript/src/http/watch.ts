@@ -21,13 +21,21 @@ const CHANGES_MAX = 10_000;
 /** Half of the cluster's limit, which also counts jobs whose removal is not sent yet. */
 const JOBS_MAX = 50_000;
 
-/** A job that a limit aborted also has the time until a new one could start. */
-type Reported = JobView & { retryAfterMs?: number };
+/** Why a job has not started. It replaces the job's earlier explanation. */
+export interface Explanation {
+  id: string;
+  message?: string;
+  retry_after_ms?: number;
+  /** Whether the wait cannot succeed. */
+  times_out?: boolean;
+  cost_max_too_high?: boolean;
+}
 
 interface Waiter {
   until: "start" | "end";
-  resolve: (job: Reported | undefined) => void;
+  resolve: (job: JobView | undefined) => void;
   reject: (error: unknown) => void;
+  explain: ((explanation: Explanation) => void) | undefined;
   /** Set while the watch fails. */
   retry?: Retry;
 }
@@ -35,6 +43,7 @@ interface Waiter {
 interface Reports {
   jobs?: JobView[];
   unknown?: string[];
+  waits?: Explanation[];
   expired?: boolean;
   retry_after_ms?: Record<string, number>;
 }
@@ -70,10 +79,18 @@ export class Watch {
     return this.#waiters.size < JOBS_MAX;
   }
 
-  /** Returns the job once it has got that far or has ended, or undefined if it is unknown. */
-  wait(id: string, until: Waiter["until"], signal: Signal): Promise<Reported | undefined> {
+  /**
+   * Returns the job once it has got that far or has ended, or undefined if it is unknown.
+   * With `explain`, the leader also says why the job has not started.
+   */
+  wait(
+    id: string,
+    until: Waiter["until"],
+    signal: Signal,
+    explain?: Waiter["explain"],
+  ): Promise<JobView | undefined> {
     return new Promise((resolve, reject) => {
-      const waiter = { until, resolve, reject };
+      const waiter = { until, resolve, reject, explain };
       this.#waiters.set(id, (this.#waiters.get(id) ?? new Set<Waiter>()).add(waiter));
       this.#current.removed.delete(id);
       this.#current.added.add(id);
@@ -137,17 +154,19 @@ export class Watch {
   }
 
   #changes({ added, removed }: Registration) {
-    const changes = { start: [] as string[], end: [] as string[], remove: drain(removed) };
+    const changes: Record<string, string[]> = { start: [], end: [], remove: drain(removed) };
     for (const id of drain(added)) {
       const waiters = [...(this.#waiters.get(id) ?? [])];
-      changes[waiters.some((it) => it.until === "start") ? "start" : "end"].push(id);
+      const until = waiters.some((it) => it.until === "start") ? "start" : "end";
+      (changes[waiters.some((it) => it.explain) ? "explain" : until] ??= []).push(id);
     }
     return changes;
   }
 
   /** Returns whether the response reported no job. */
   #receive(response: ApiResponse, isNew: boolean): boolean {
-    const { jobs = [], unknown = [], expired, retry_after_ms: delays } = bodyOf<Reports>(response);
+    const reports = bodyOf<Reports>(response);
+    const { jobs = [], unknown = [], waits = [], expired, retry_after_ms: delays } = reports;
     if (expired) {
       this.#recover();
       return false;
@@ -157,14 +176,15 @@ export class Watch {
     if (!isNew) this.#failures = 0;
     else for (const waiters of this.#waiters.values()) for (const it of waiters) delete it.retry;
     for (const job of jobs) {
-      const retryAfterMs = Number(delays?.[job.id]);
-      this.#report(job.id, retryAfterMs ? { ...job, retryAfterMs } : job);
+      const retry_after_ms = Number(delays?.[job.id]);
+      this.#report(job.id, retry_after_ms ? { ...job, retry_after_ms } : job);
     }
     for (const id of unknown) this.#report(id, undefined);
-    return jobs.length + unknown.length === 0;
+    for (const wait of waits) this.#waiters.get(wait.id)?.forEach((it) => it.explain?.(wait));
+    return jobs.length + unknown.length + waits.length === 0;
   }
 
-  #report(id: string, job: Reported | undefined): void {
+  #report(id: string, job: JobView | undefined): void {
     const waiters = this.#waiters.get(id);
     if (!waiters) return;
     for (const waiter of waiters) {

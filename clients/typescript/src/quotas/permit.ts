@@ -3,7 +3,6 @@ import { onAbort } from "../base/abort";
 import { checkCost } from "../base/costs";
 import { checkBoolean, checkNames, checkNoOptions } from "../base/options";
 import {
-  type PresetCost,
   type Cost,
   type FencingToken,
   type Grant,
@@ -17,6 +16,7 @@ import { holders, nextId } from "../cluster/thread";
 import { type Attempt, currentAttempt } from "../context/attempt";
 import { Borrower, Lender } from "../context/lending";
 import { FermataError, LeaseLost, messageOf, shown } from "../errors";
+import type { CostSource } from "./cost-source";
 import { describe } from "./outcome";
 import { readLimits, type ResponseHeaders } from "./readings";
 
@@ -27,6 +27,8 @@ interface Origin {
   session: Session;
   lease: number;
   demand: PermitDemand;
+  /** Set unless the caller states the cost. */
+  cost: CostSource | undefined;
   signal: AbortSignal | undefined;
   /** Set if the permit is nested, and may borrow. */
   borrower: Borrower | undefined;
@@ -94,11 +96,18 @@ export class Permit {
   #released: Promise<void> | undefined;
 
   /** @internal */
-  static acquire(session: Session, demand: PermitDemand, mayBorrow: boolean, signal?: AbortSignal) {
+  static acquire(
+    session: Session,
+    demand: PermitDemand,
+    mayBorrow: boolean,
+    signal?: AbortSignal,
+    cost?: CostSource,
+  ) {
+    if (cost) demand.estimate = cost.estimate();
     const attempt = currentAttempt();
     if (attempt?.traceparent) demand.traceparent = attempt.traceparent;
     const borrower = mayBorrow ? Borrower.find(session) : undefined;
-    const origin = { session, lease: nextId(), demand, signal, borrower, attempt };
+    const origin = { session, lease: nextId(), demand, cost, signal, borrower, attempt };
     const submit = request(origin);
     const wait = () => borrower?.acquire(signal, submit) ?? submit(signal);
     const { quota } = demand;
@@ -112,7 +121,7 @@ export class Permit {
     try {
       grant = await requested;
     } catch (error) {
-      origin.session.failOpen(error, origin.demand.quota);
+      origin.session.failOpen(origin.cost?.explainRejection(error) ?? error, origin.demand.quota);
       grant = [randomUUID()];
     }
     const permit = new Permit(origin, grant);
@@ -127,7 +136,7 @@ export class Permit {
 
   private constructor(origin: Origin, grant: Grant) {
     // Destructuring as an array would run its iterator.
-    const { 0: id, 1: index, 2: ordinal = 0, 3: page, 4: slot = 0, 5: warnings } = grant;
+    const { 0: id, 1: index, 2: ordinal = 0, 3: page, 4: slot = 0, 5: fitted } = grant;
     this.id = id;
     this.fencingToken = index === undefined ? undefined : { index, ordinal };
     this.#origin = origin;
@@ -138,13 +147,14 @@ export class Permit {
     this.#unfollow = signal && onAbort(signal, () => this.#abort(signal.reason));
     holders.set(origin.lease, {
       lose: (reason) => this.#lose(reason),
-      warnUnrenewed: (reason) => origin.session.warnUnrenewed(origin.demand.quota, reason),
+      warnUnrenewed: (message) => origin.session.warnUnrenewed(message),
       report: () => {
         this.beforeExit?.();
-        return { ...this.#report };
+        return this.#settledReport();
       },
     });
-    warnings?.forEach((warning) => origin.session.warnRarely(warning));
+    if (fitted)
+      origin.cost?.warningsAbout(fitted).forEach((warning) => origin.session.warnRarely(warning));
   }
 
   /**
@@ -160,11 +170,6 @@ export class Permit {
   settle(cost: Cost): void {
     this.#checkHeld();
     this.#report.cost = { ...this.#report.cost, ...checkCost(cost) };
-  }
-
-  /** @internal */
-  settleActual(actualCost: PresetCost): void {
-    this.#report.actualCost = actualCost;
   }
 
   /** Reports the vendor's refusal. The release then pauses the quota, or only this tenant. */
@@ -255,10 +260,10 @@ export class Permit {
   }
 
   #free(): Promise<void> {
-    const { session, lease } = this.#origin;
+    const { session, lease, cost } = this.#origin;
     this.#detach();
     const released = new Promise<string | undefined>((resolve) =>
-      session.release(lease, pack(this.#report), resolve),
+      session.release(lease, cost ? this.#settledReport() : pack(this.#report), resolve),
     );
     const finish = (warning: string | undefined) => {
       if (warning) session.warn(`releasing permit ${this.id}: ${warning}`);
@@ -275,9 +280,14 @@ export class Permit {
     signal?.throwIfAborted();
     this.#released = Promise.resolve();
     this.#detach();
-    const requeue = request(this.#origin, { ...this.#report });
+    const requeue = request(this.#origin, this.#settledReport());
+    this.#origin.cost?.reset();
     const grant = borrower?.acquire(signal, request(this.#origin), requeue) ?? requeue(signal);
     return Permit.#granted(this.#origin, grant);
+  }
+
+  #settledReport(): Report {
+    return { ...this.#report, ...this.#origin.cost?.settlement() };
   }
 
   #detach(): void {

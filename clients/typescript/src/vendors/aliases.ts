@@ -4,9 +4,9 @@
 // A trial without a complete response is repeated after a backoff, because each one may be billed.
 // It is charged once a later call reveals the price.
 import { onAbort } from "../base/abort";
-import type { PresetCost } from "../base/thread-messages";
 import { now } from "../base/time";
 import { QuotaTimeout } from "../errors";
+import type { PresetCost } from "./metered-cost";
 import type { ModelUsage } from "./tally";
 
 const NAMES_MAX = 10_000;

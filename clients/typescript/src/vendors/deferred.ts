@@ -3,8 +3,9 @@
 // The cluster keeps a total for each usage ID, so reading a result twice or in part is safe.
 import { createHash } from "node:crypto";
 import { rounded } from "../base/costs";
-import { type Charge, type Cost, MONEY, type PresetCost } from "../base/thread-messages";
+import { type Charge, type Cost, MONEY } from "../base/thread-messages";
 import { count, find, RULES, text } from "../quotas/vendor-rules";
+import type { PresetCost } from "./metered-cost";
 import type { Billing, Meter } from "./meters";
 import { mapAmounts, type ModelUsage, Tally, unitsOf } from "./tally";
 

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { follow } from "../base/abort";
 import { parseJson, pick } from "../base/json";
 import { checkBoolean } from "../base/options";
-import type { PresetCost, Cost } from "../base/thread-messages";
+import type { Cost } from "../base/thread-messages";
 import { checkMs, now } from "../base/time";
 import type { Tenant } from "../context/defaults";
 import { ApiError, FermataError, LeaseLost, QuotaTimeout, shown, Unavailable } from "../errors";
@@ -16,6 +16,7 @@ import { abortable, isJson, isStream, ResponseBody } from "./bodies";
 import { Attempt } from "./exchange";
 import type { Limiter } from "./limiter";
 import type { VendorRequest } from "./messages";
+import { MeteredCost } from "./metered-cost";
 import { type Ending, type Meter, refund } from "./meters";
 import type { Prices } from "./prices";
 import { isLong } from "./refusals";
@@ -50,7 +51,7 @@ export interface FetchOptions {
 type Input = Parameters<typeof fetch>[0];
 type Acquire = (
   quota: string,
-  estimate: PresetCost,
+  cost: MeteredCost,
   timeoutMs: number,
   signal?: AbortSignal,
 ) => Promise<Permit>;
@@ -88,10 +89,12 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
       permit.delayFailure = (release) => sdkRetries.hold(fromSdk, waitMs, release);
     };
     let meter = plan.newMeter();
+    let cost!: MeteredCost;
     // Also waits for a trial call that may reveal the model's price.
     const acquirePriced = (waitMs: number): Promise<Permit> => {
       const { untried } = meter.estimate;
-      const granted = acquire(plan.quota, trial.claim(meter.estimate), waitMs, signal);
+      cost = new MeteredCost(plan.quota, trial.claim(meter.estimate));
+      const granted = acquire(plan.quota, cost, waitMs, signal);
       if (!untried) return granted;
       return granted.catch(async (error) => {
         if (!(error instanceof ApiError && error.code === "no_price")) throw error;
@@ -120,7 +123,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const refusal = await attempt.read({ status, headers, url: request.url, json });
         if (!refusal) {
           if (status >= 500) expectSdkRetry(permit, headers);
-          hold.settleAtEnd(meter, response, () => {
+          hold.settleAtEnd(meter, cost, response, () => {
             attempt.refuse(meter.refusal);
             trial.end();
           });
@@ -134,7 +137,7 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         const isLasting = kind === "permanent" || isLong(refusal);
         // A limiter may count a refused call, but its repeats must not use up the rate of others.
         const isCounted = isAboutAccount && !isLasting;
-        permit.settleActual(isCounted ? meter.result(429, false, "complete") : refund(meter, true));
+        cost.actual = isCounted ? meter.result(429, false, "complete") : refund(meter, true);
         // Without the cluster there is no backoff to wait for.
         if (!resends || !isReplayable || !permit.fencingToken) {
           if (isLasting || status >= 500) permit.noteFailedStatus(status);
@@ -152,8 +155,8 @@ export function limitedFetch(limiter: Limiter, options: FetchOptions, acquire: A
         next = pauses ? hold.requeue() : hold.pause(waitMs).then(acquireAgain);
       } catch (error) {
         const isUnsent = UNSENT.some((code) => code.test(String(pick(error, "cause", "code"))));
-        const cost = isUnsent ? refund(meter, false) : meter.unanswered?.(now() - sentAt);
-        if (cost) permit.settleActual({ ...cost, isUnknown: !isUnsent });
+        const spent = isUnsent ? refund(meter, false) : meter.unanswered?.(now() - sentAt);
+        if (spent) cost.actual = { ...spent, isUnknown: !isUnsent };
         expectSdkRetry(permit);
         await hold.fail(error);
         throw error;
@@ -215,9 +218,14 @@ class Hold {
     return this.#controller.signal;
   }
 
-  settleAtEnd(meter: Meter, { status, headers }: Response, onSettled: () => void): void {
+  settleAtEnd(
+    meter: Meter,
+    cost: MeteredCost,
+    { status, headers }: Response,
+    onSettled: () => void,
+  ): void {
     this.#settle = (ending) => {
-      this.#permit.settleActual(meter.result(status, isStream(headers), ending));
+      cost.actual = meter.result(status, isStream(headers), ending);
       onSettled();
     };
     this.#permit.beforeExit = () => this.#settle?.("broken");

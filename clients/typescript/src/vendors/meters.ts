@@ -1,9 +1,10 @@
 // Meters follow one attempt of a request, and know at each moment what it has cost.
 import { checkCost, rounded } from "../base/costs";
-import { type Charge, type PresetCost, type Cost, MONEY } from "../base/thread-messages";
+import { type Charge, type Cost, MONEY } from "../base/thread-messages";
 import { find, RULES, sum, type Vendor } from "../quotas/vendor-rules";
 import { aliasKey } from "./aliases";
 import { History, NO_PROMPT, type Prompt, reserved } from "./estimates";
+import type { PresetCost } from "./metered-cost";
 import type { Pricer } from "./prices";
 import { streamVerdict, type Verdict } from "./refusals";
 import { type ModelUsage, Tally, unitsOf } from "./tally";

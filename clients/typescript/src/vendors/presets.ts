@@ -60,7 +60,6 @@ function modelPreset(vendor: Vendor): Preset {
 }
 
 // Adding `gemini` to the released `PresetName` would break a user's `Record<PresetName, …>`.
-/** The built-in presets, to extend in your own. */
 export const presets: Readonly<Record<PresetName | "gemini", Preset>> = {
   default: { refusal: standardRefusal },
   openai: modelPreset(RULES.vendors.openai),

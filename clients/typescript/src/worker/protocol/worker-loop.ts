@@ -15,7 +15,7 @@ import { CHILD_WINDOW_MS } from "../../base/handler-messages";
 import { forHandler, SharedStopState, STOP_REASONS } from "../../base/handler-messages";
 import { ABORTED, Signal } from "../../base/signal";
 import { now } from "../../base/time";
-import { ENDED_CODES } from "../../cluster/renewals";
+import { ENDED_CODES } from "../../quotas/permit-machine";
 import { FermataError } from "../../errors";
 import type { Sender } from "../../http/sender";
 import { SharedDecline } from "../handlers/shared-decline";
