@@ -15,7 +15,7 @@ def case(installed, cluster):
         yield case
 
 
-def test_only_cancelled_work_stops_after_an_outage(case: Case, cluster):
+def test_only_cancelled_work_stops_after_an_outage(case: Case, cluster, pytestconfig):
     relay, quota = case.relay(), case.quota(max=2)
     kept, cancelled = (case.driver({"FERMATA_URL": relay.url}, fail_open=True) for _ in range(2))
     kept_id, cancelled_id = (
@@ -28,7 +28,10 @@ def test_only_cancelled_work_stops_after_an_outage(case: Case, cluster):
         cluster.wait_for_usage(quota, running=0)
         wait_for(lambda: "could not be renewed" in kept.log(), "the warning")
     wait_for(lambda: cancelled.call("lost")["lost"], "the work to see the cancellation")
-    wait_for(lambda: f"GET /v1/jobs/{kept_id}" in relay.routes(), "the client to ask for the cause")
+    if pytestconfig.getoption("--released"):
+        wait_for(lambda: f"GET /v1/jobs/{kept_id}" in relay.routes(), "the request for the cause")
+    else:
+        wait_for(lambda: "expired during an outage" in kept.log(), "the client to see the expiry")
 
     def check():
         assert kept.call("lost") == {"lost": False}
