@@ -82,7 +82,7 @@ SOURCES = {
         "_worker/protocol/admission JOBS_PER_WIDENING",
         "worker/protocol/admission JOBS_PER_WIDENING",
     ),
-    "Exit margin": ("_worker/protocol/lease EXIT_MARGIN_S", "worker/protocol/polls EXIT_MARGIN_MS"),
+    "Exit margin": ("_worker/protocol/lease EXIT_MARGIN_S", "worker/protocol/lease EXIT_MARGIN_MS"),
 }
 
 

@@ -21,7 +21,7 @@ async function inProcess(t, source, onPoll, lease_ms = 150_000) {
   const launches = [{ ...ATTEMPT, event: "a", confirmed: true }];
   const cluster = await node(t, ({ path, body }) => {
     if (!path.startsWith("/v1/servers/")) return undefined;
-    if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
+    if (!path.endsWith("/poll")) return [200, { server: { id: "w" } }];
     const fields = onPoll(body);
     if (body.wait_ms && !fields) return HANG;
     const completed = (body.completed ?? []).map(() => ({ ...ATTEMPT, state: "queued" }));
@@ -129,7 +129,7 @@ for (const execPath of [process.execPath, "/opt/packaged-app"]) {
     const [{ description, requeue }] = (await eventually(find)).completed;
     assert.deepEqual(
       [description, requeue],
-      ["the handler did not stop, so its worker exited", false],
+      ["the handler did not stop, so its worker exited", undefined],
     );
   });
 }

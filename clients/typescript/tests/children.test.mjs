@@ -138,13 +138,6 @@ test("a cancellation ends an upload", async (t) => {
   await finish();
 });
 
-test("a stale attempt's upload ends without a report", async (t) => {
-  const { update, completions, finish } = await uploading(t);
-  await update({ stop: [{ job: "a", attempt: 1, reason: "stale" }] });
-  await finish();
-  assert.deepEqual(completions(), []);
-});
-
 test("the drain timeout interrupts an upload", async (t) => {
   const { result, finish } = await uploading(t, { drainTimeoutMs: 1, graceMs: 1 });
   await assert.rejects(finish(), /not requeued: 1, results not reported: 0/);

@@ -56,7 +56,7 @@ test("made-up job stops with its signal", () => {
 async function working(t, handlers, { state = "complete", ...options } = {}) {
   const offers = Object.keys(handlers).map((event) => ({ job: event, event, attempt: 1 }));
   const respond = ({ path, body }) => {
-    if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
+    if (!path.endsWith("/poll")) return [200, { server: { id: "w" } }];
     const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, attempt, state }));
     const [started, completed] = [results(body.started, "active"), results(body.completed, state)];
     const lease = { lease_ms: 150_000, server_timeout_ms: 30_000 };

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { compileFunction } from "node:vm";
+import { buildSync } from "esbuild";
 import { node, QUEUED } from "./stand-in.mjs";
 
 // In a bundle, an import cycle makes a constant undefined instead of failing the build.
@@ -48,4 +50,14 @@ test("submitting evaluates neither the meters nor the worker", async (t) => {
   fermata.worker();
   for (const name of ["vendors/meters", "worker/worker"])
     assert.ok(optional().includes(name), name);
+});
+
+test("worker thread evaluates the worker protocol only at first use", () => {
+  const entryPoints = ["src/background/main.ts"];
+  const absWorkingDir = fileURLToPath(new URL("..", import.meta.url));
+  const options = { entryPoints, absWorkingDir, bundle: true, platform: "node", write: false };
+  const { text } = buildSync(options).outputFiles[0];
+  const modules = [...text.matchAll(/^ *\/\/ (src\/worker\/.+)$/gm)].map(([, name]) => name);
+  assert.ok(modules.length > 0);
+  for (const name of modules) assert.ok(text.includes(`"${name}"() {`), name);
 });

@@ -144,7 +144,7 @@ test("large outputs share what the small ones leave, and send their newest bytes
   await finish();
 });
 
-for (const status of [400, 413, 503]) {
+for (const status of [413, 503]) {
   test(`completion is repeated whole after a ${status} for a poll with output`, async (t) => {
     let rejections = 0;
     const respond = ({ body }) =>

@@ -11,7 +11,7 @@ const jobsOf = (list = []) => list.map(({ job }) => job);
 /** The first poll gets `first`. `onCompleted` returns fields for the response to a completion. */
 async function working(t, { first, onCompleted = () => {}, handler = () => {} }) {
   const respond = ({ path, body }) => {
-    if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
+    if (!path.endsWith("/poll")) return [200, { server: { id: "w" } }];
     if (body.wait_ms) return HANG;
     const results = (list = [], state) => list.map(({ job, attempt }) => ({ job, attempt, state }));
     const [started, completed] = [
@@ -32,10 +32,8 @@ async function working(t, { first, onCompleted = () => {}, handler = () => {} })
   const polls = () => cluster.bodies("/poll");
   const completions = () => polls().flatMap(({ completed = [] }) => completed);
   return {
-    worker,
     runs,
     polls,
-    completions,
     result: (job) => eventually(() => completions().find((it) => it.job === job)),
     /** Drains the worker, and returns the body of its last request. */
     leave: () => (worker.drain(), ran.then(() => cluster.bodies("/leave")[0])),
@@ -56,49 +54,6 @@ test("confirmed offer runs without a confirmation", async (t) => {
   );
   const report = polls().find((it) => jobsOf(it.completed).includes("b"));
   assert.deepEqual(jobsOf(report.holds), ["b"]);
-});
-
-test("confirmed offer that runs or has ended does not run again", async (t) => {
-  const gate = Promise.withResolvers();
-  const handler = ({ id }) => id === "runs" && gate.promise;
-  const again = { launches: ["runs", "ends", "last"].map(confirmed) };
-  const onCompleted = ([{ job }]) => job === "ends" && again;
-  const first = ["runs", "ends"].map(confirmed);
-  const { runs, result, leave } = await working(t, { first, onCompleted, handler });
-  await result("last");
-  gate.resolve();
-  await leave();
-  assert.deepEqual(
-    runs.map((it) => it.id),
-    ["runs", "ends", "last"],
-  );
-});
-
-test("confirmed offer replaces an ordinary one", async (t) => {
-  const { runs, polls, result, leave } = await working(t, { first: [offer("a"), confirmed("a")] });
-  await result("a");
-  await leave();
-  assert.equal(runs.length, 1);
-  assert.deepEqual(
-    polls().flatMap((it) => jobsOf(it.started)),
-    [],
-  );
-});
-
-test("draining worker asks for no job, and neither runs nor lists a confirmed one", async (t) => {
-  const gate = Promise.withResolvers();
-  const { worker, runs, polls, result, leave } = await working(t, {
-    first: [offer("a")],
-    onCompleted: () => ({ launches: [confirmed("b")] }),
-    handler: () => gate.promise,
-  });
-  await eventually(() => runs.length);
-  worker.drain();
-  gate.resolve();
-  assert.equal((await result("a")).take_next, undefined);
-  assert.deepEqual((await leave()).holds, []);
-  assert.equal(runs.length, 1);
-  assert.ok(polls().every((it) => !jobsOf(it.holds).includes("b")));
 });
 
 test("new worker takes one job at a time", async (t) => {
@@ -122,26 +77,4 @@ test("result takes no job while another handler blocks the event loop", async (t
   const { result, leave } = await working(t, { first, handler });
   assert.equal((await result("ends")).take_next, undefined);
   await leave();
-});
-
-test("rejected result is sent again in a barer form, and is no success", async (t) => {
-  const handler = (job) => job.report({ cost: { tokens: 1 }, throttled: 1 });
-  const rejected = { completed: [{ job: "a", attempt: 1, error: "invalid_request" }] };
-  const onCompleted = ([result]) => result.description && rejected;
-  const first = [confirmed("a")];
-  const { completions, result, leave } = await working(t, { first, onCompleted, handler });
-  await result("a");
-  await leave();
-  assert.deepEqual(
-    completions().map((it) => [
-      it.code,
-      ...["cost", "throttled", "description"].filter((name) => name in it),
-    ]),
-    [
-      [0, "cost", "throttled", "description"],
-      [0, "throttled", "description"],
-      [1, "description"],
-      [1],
-    ],
-  );
 });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { Fermata } from "fermata-client";
-import { eventually, node, problem, serve } from "./stand-in.mjs";
+import { eventually, node, serve } from "./stand-in.mjs";
 import { working } from "./working.mjs";
 
 const ENDED = { id: "j", state: "complete", result: "succeeded", code: 0, ended_at: "2027" };
@@ -102,22 +102,16 @@ test("large values are spread over polls", async (t) => {
   assert(cluster.requests.every(({ text }) => Buffer.byteLength(text) < 1024 * 1024));
 });
 
-for (const [name, rejection] of Object.entries({
-  result: (reply) => reply({ completed: [{ job: "a", attempt: 1, error: "invalid_request" }] }),
-  poll: () => problem(400, "invalid_request"),
-  body: () => [413, {}],
-})) {
-  test(`a rejected ${name} loses the value, but neither the success nor the children`, async (t) => {
-    const respond = ({ body }, reply) => body?.completed?.[0]?.value && rejection(reply);
-    const a = (job) => (job.spawn("b"), 1);
-    const { completions, result, finish } = await working(t, { a }, { respond });
-    await result("a");
-    await finish();
-    const { code, children, value_error } = completions().at(-1);
-    assert.deepEqual([code, children], [0, 1]);
-    assert.match(value_error, /rejected/);
-  });
-}
+test("a 413 loses the value, but neither the success nor the children", async (t) => {
+  const respond = ({ body }) => body?.completed?.[0]?.value && [413, {}];
+  const a = (job) => (job.spawn("b"), 1);
+  const { completions, result, finish } = await working(t, { a }, { respond });
+  await result("a");
+  await finish();
+  const { code, children, value_error } = completions().at(-1);
+  assert.deepEqual([code, children], [0, 1]);
+  assert.match(value_error, /rejected/);
+});
 
 test("reading a missing value throws its cause, but logging the job does not", async (t) => {
   for (const [fields, cause] of [

@@ -22,7 +22,7 @@ export async function working(t, handlers, { offer, respond, task, ...options } 
     if (path.endsWith("/children")) return [204];
     if (path === "/v1/tasks/declare") return [200, { tasks: [] }];
     if (!path.startsWith("/v1/servers/")) return undefined;
-    if (!path.endsWith("/poll")) return [200, { enabled: true, ...body }];
+    if (!path.endsWith("/poll")) return [200, { server: { id: "w" } }];
     if (body.wait_ms) return (longPoll = Promise.withResolvers()).promise;
     return reply({ launches: launches.splice(0), completed: results(body.completed, "complete") });
   };

@@ -26,10 +26,14 @@ import { decodeResponse } from "../http/connections";
 import type { SentRequest } from "../http/sender";
 import { Lease } from "../quotas/lease";
 import { charge, take } from "../quotas/takes";
-import { ForcedExit } from "../worker/protocol/forced-exit";
-import { WorkerLoop } from "../worker/protocol/worker-loop";
+import type { WorkerLoop } from "../worker/protocol/worker-loop";
 import { release } from "./release";
 import { submit } from "./submit";
+
+// The bundle evaluates the worker protocol at first use. `import()` would let messages overtake that.
+const loadWorkerLoop = () =>
+  // eslint-disable-next-line @typescript-eslint/no-require-imports
+  require("../worker/protocol/worker-loop") as typeof import("../worker/protocol/worker-loop");
 
 alignClock(workerData as number);
 
@@ -161,10 +165,7 @@ function run(call: Call, signal: Signal): Promise<unknown> | undefined {
         take(cluster, call[3], signal, waits.add(call[1], call[3].quota)),
       );
     case "work": {
-      const exit = new ForcedExit(call[4], client.connection);
-      const loop = new WorkerLoop(call[1], cluster, call[3], exit, call[5], post, (it) =>
-        warn(call[1], it),
-      );
+      const loop = new (loadWorkerLoop().WorkerLoop)(call, cluster, client.connection, post);
       workerLoops.set(call[1], loop);
       return loop.run(signal);
     }

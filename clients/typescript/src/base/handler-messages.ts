@@ -2,9 +2,7 @@
 
 export interface WorkerSettings {
   events: string[];
-  /** Whether the events are those of tasks, which exist once the worker has declared them. */
-  hasTasks: boolean;
-  /** What the cluster has returned for that declaration. */
+  /** What the cluster has returned for the declaration of its tasks. */
   taskVersions?: string[];
   maxJobs: number;
   workerId: string | undefined;
@@ -66,6 +64,8 @@ export interface Result extends Reported {
 }
 
 export const CODE_INTERRUPTED = 75;
+/** The longest description of a failure. */
+export const FAILURE_BYTES_MAX = 16 * 1024;
 
 export const STOP_REASONS = {
   cancelled: "it was cancelled",

@@ -36,11 +36,7 @@ export const WORKER_OPTIONS = [
 ];
 
 /** @internal */
-export function checkWorker(
-  events: string[],
-  hasTasks: boolean,
-  options: WorkerOptions,
-): WorkerSettings {
+export function checkWorker(events: string[], options: WorkerOptions): WorkerSettings {
   checkNames(options, WORKER_OPTIONS);
   const { maxJobs = availableParallelism(), server, groups = [] } = options;
   if (!Number.isInteger(maxJobs) || maxJobs < 1 || maxJobs > JOBS_MAX) {
@@ -51,7 +47,6 @@ export function checkWorker(
   }
   return {
     events,
-    hasTasks,
     maxJobs,
     workerId: server,
     groups: [groups].flat().map(String),

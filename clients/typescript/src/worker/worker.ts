@@ -82,8 +82,7 @@ export class Worker {
     workload: Workload,
     options: WorkerOptions,
   ) {
-    const { handlers, tasks } = workload;
-    this.#settings = checkWorker([...handlers.keys()], tasks.length > 0, options);
+    this.#settings = checkWorker([...workload.handlers.keys()], options);
     this.#session = session;
     this.#registry = registry;
     this.#workload = workload;

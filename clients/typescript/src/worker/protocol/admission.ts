@@ -1,62 +1,62 @@
-// Takes only the jobs that a worker can begin. One handler can block the event loop that all need.
-import { now } from "../../base/time";
-import type { Ledger } from "./ledger";
+// Tells the state machine how many jobs can begin. One handler can block the event loop that all need.
+import type { Machine } from "./machine";
 
 /** After this long without a response from its event loop, a worker returns its offers. */
-export const BLOCKED_MS = 500;
+const BLOCKED_MS = 500;
+/** After this long, its completions ask for no further job. */
+const SLOW_MS = 100;
 /** The jobs that are confirmed together wait if the first one blocks, so their number grows slowly. */
 const JOBS_PER_WIDENING = 8;
 
+/** Admits offers only when the event loop has just had a turn. */
 export class Admission {
+  /** Since when a response is due. */
   #probedAt: number | undefined;
   #respondedAt = -Infinity;
   /** Since the event loop was last blocked. */
   #admitted = 0;
+  /** The calls that had not reached the event loop by its last response, and may block it. */
+  #inTransit = 0;
 
   constructor(
-    private readonly ledger: Ledger,
+    private readonly machine: Machine,
     private readonly probe: () => void,
   ) {}
 
-  get blockedMs(): number {
-    return this.#probedAt === undefined ? 0 : now() - this.#probedAt;
+  noteStart(cameConfirmed: boolean): void {
+    this.#inTransit++;
+    if (cameConfirmed) this.#admitted++;
   }
 
-  get isBusy(): boolean {
-    return this.blockedMs >= BLOCKED_MS;
+  /** A response follows each result, as it does a probe. */
+  noteResult(time: number): void {
+    this.#probedAt ??= time;
   }
 
-  /** Returns when to call it again. With `isWatching`, `blockedMs` stays current without offers. */
-  update(isWatching: boolean): number {
-    if (this.isBusy) {
-      this.#admitted = 0;
-      this.ledger.cancelTakeNext();
-      this.ledger.dropOffers();
-      return Infinity;
-    }
-    const isStale = isWatching && now() > this.#respondedAt + BLOCKED_MS;
-    if (
-      this.#probedAt === undefined &&
-      (isStale || this.ledger.admissible(this.#width).length > 0)
-    ) {
-      this.#probedAt = now();
+  onResponse(time: number, inTransit: number): void {
+    [this.#probedAt, this.#respondedAt, this.#inTransit] = [undefined, time, inTransit];
+    this.#admitted += this.machine.onAdmit(this.#width - inTransit);
+  }
+
+  /** Precedes each tick. Returns when to call it again. */
+  update(time: number): number {
+    const { machine } = this;
+    // An overdue handler ends the process sooner if it blocks the others.
+    const mustRefresh = machine.graceEnds.size > 0 && time > this.#respondedAt + BLOCKED_MS;
+    const hasOffers = () => machine.ledger.admissible(this.#width).length > 0;
+    if (this.#probedAt === undefined && (mustRefresh || hasOffers())) {
+      this.#probedAt = time;
       this.probe();
     }
+    const blockedMs = time - (this.#probedAt ?? time);
+    if (blockedMs >= BLOCKED_MS) {
+      this.#admitted = 0;
+      machine.onRoom({ offers: 0, nextJobs: 0, isBusy: true, blockedMs });
+      return Infinity;
+    }
+    const nextJobs = blockedMs < SLOW_MS ? Math.max(0, this.#width - this.#inTransit) : 0;
+    machine.onRoom({ offers: 0, nextJobs, isProbing: this.#probedAt !== undefined });
     return (this.#probedAt ?? Infinity) + BLOCKED_MS;
-  }
-
-  /** The event loop has had a turn. `inTransit` calls had not reached it then, and may block it. */
-  onResponse(inTransit: number): void {
-    [this.#probedAt, this.#respondedAt] = [undefined, now()];
-    const width = this.#width - inTransit;
-    // Offers come first, because they already hold slots.
-    this.#admitted += this.ledger.admit(width);
-    this.ledger.allowTakeNext(width);
-  }
-
-  /** Counts a job that `take_next` has brought. */
-  onTaken(): void {
-    this.#admitted++;
   }
 
   get #width(): number {

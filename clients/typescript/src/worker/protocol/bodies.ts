@@ -1,9 +1,12 @@
 // Builds requests from values and children, which are JSON text already.
 import type { Result } from "../../base/handler-messages";
 import { withJson } from "../../base/json";
+import type { ApiRequest } from "../../base/thread-messages";
+import type { PollBody } from "./orders";
+import { workerPath } from "./registration";
 
 /** The cluster accepts 8 MiB in a request, but a proxy often only 1 MiB. */
-export const PART_BYTES_MAX = 768 * 1024;
+const PART_BYTES_MAX = 768 * 1024;
 
 /** The size of the parts of a result that can be large, as JSON. */
 export const variableBytes = ({ value, description }: Result) =>
@@ -28,10 +31,19 @@ export function* inParts<T>(
   if (part.length > 0) yield part;
 }
 
-export function pollBody(fields: object, completed: Result[] | undefined): string {
-  if (!completed?.some((it) => it.value)) return JSON.stringify({ ...fields, completed });
-  const items = completed.map(({ value, ...rest }) =>
-    value ? withJson(rest, "value", value) : JSON.stringify(rest),
-  );
-  return withJson(fields, "completed", `[${items.join()}]`);
+/** One run of a registered worker. */
+export interface Identity {
+  workerId: string;
+  incarnation: number;
+}
+
+export function pollRequest({ workerId, incarnation }: Identity, poll: PollBody): ApiRequest {
+  const body = encodePoll({ incarnation, ...poll });
+  return { method: "POST", path: `${workerPath(workerId)}/poll`, body };
+}
+
+function encodePoll(poll: PollBody & { incarnation: number }): string {
+  if (!poll.completed?.some((it) => it.value)) return JSON.stringify(poll);
+  const items = poll.completed.map(({ value, ...rest }) => withJson(rest, "value", value));
+  return withJson({ ...poll, completed: undefined }, "completed", `[${items.join()}]`);
 }

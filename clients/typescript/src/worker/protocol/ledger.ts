@@ -1,241 +1,187 @@
-// Tracks each attempt from its offer until its completion is acknowledged.
-import type { Offer, Result, Stop } from "../../base/handler-messages";
-import { ABORTED, type Signal } from "../../base/signal";
-import type { Parents } from "../handlers/descendants";
-import type { SharedDecline } from "../handlers/shared-decline";
-import { inParts, PART_BYTES_MAX, variableBytes } from "./bodies";
+// The state of each attempt, from its offer until its completion has a result. Part of the state machine.
+//
+// offered ──► admitted ──► confirming ──► running ──┬──────────────────┬──► ended ──► forgotten
+//    └──── an offer that comes confirmed ────┘      ├──► uploading ────┤
+//                                                   └──► withheld ─────┘
+import type { Offer, Stop } from "../../base/handler-messages";
+import type { Completion, Reference } from "./events";
+import type { Key, Reports } from "./orders";
 
-const COMPLETIONS_MAX = 256;
+export const COMPLETIONS_MAX = 256;
+/** Of the values and descriptions in one poll. Proxies commonly limit a body to 1 MiB. */
+const RESULTS_BYTES_MAX = 512 * 1024;
+const CONFIRMATIONS_MAX = 4096;
 
-export interface Reference {
-  job: string;
-  attempt: number;
-}
+type State = "offered" | "admitted" | "confirming" | "running" | "uploading" | "withheld" | "ended";
 
-export interface Running extends Reference {
-  call: number;
-  stop?: Stop;
-  graceEnds?: number;
-  isStale?: boolean;
-  /** The processes that its stop may leave without a parent. */
-  atRisk?: Parents;
-  declinesRetry?: boolean;
-}
+export const keyOf = ({ job, attempt }: Reference): Key => `${job}:${attempt}`;
+const referencesTo = (entries: Entry[]) => entries.map((entry) => entry.reference);
 
-export interface Completion extends Reference, Omit<Result, "spawned" | "isPermanent"> {
-  requeue?: boolean;
-  children?: number;
-}
+/** One attempt. */
+export class Entry {
+  readonly reference: Reference;
+  state: State = "offered";
+  /** What its handler was told, in order. */
+  stops: Stop[] | undefined;
+  isKilled = false;
+  /** Set once its handler has returned. */
+  completion!: Completion;
+  resultBytes = 0;
+  /** Whether only its error declines a retry. An interruption undoes that, since it may be the cause. */
+  isPermanent = false;
+  withheldUntil = 0;
 
-/** Splits completions into those of one poll each. */
-export const inPolls = (completions: Iterable<Completion>) =>
-  inParts(completions, COMPLETIONS_MAX, variableBytes);
-
-export const keyOf = ({ job, attempt }: Reference) => `${attempt} ${job}`;
-const referenceTo = ({ job, attempt }: Reference) => ({ job, attempt });
-
-export class Ledger {
-  readonly offers = new Map<string, Offer>();
-  /** By job, because a job's next attempt waits for the handler of its last. */
-  readonly running = new Map<string, Running>();
-  readonly ended = new Map<string, Completion>();
-  /** Failures in `ended` that a signal may yet turn into interruptions, and until when. */
-  readonly withheld = new Map<string, number>();
-  /** Successes in `ended` whose children are being sent. */
-  readonly uploading = new Map<string, Signal>();
-  /** Those in `running` that wait for the cluster to store their declined retry. */
-  readonly declining = new Map<string, [Reference, SharedDecline]>();
-  /** For each poll in flight, what was forgotten since. Its response may still offer or stop those. */
-  readonly watchers = new Set<Set<string>>();
-  /** The offers to confirm. */
-  readonly #admitted = new Map<string, Offer>();
-  /** The results that may take another job. Each counts as an admitted offer. */
-  readonly #takingNext = new Set<string>();
-  /** The offers whose confirmation was sent, and the results that were. */
-  readonly #sent = new Set<string>();
-  /** Attempts that began and will get no result. The cluster might refund one that is not listed. */
-  readonly #abandoned: Reference[] = [];
-
-  /** `onForgotten` learns of each completion that is acknowledged or dropped. */
-  constructor(private readonly onForgotten: (key: string) => void) {}
-
-  get isEmpty(): boolean {
-    return this.offers.size + this.running.size + this.ended.size === 0;
+  constructor(
+    readonly key: Key,
+    public offer: Offer,
+  ) {
+    this.reference = { job: offer.job, attempt: offer.attempt };
   }
 
-  get hasReports(): boolean {
-    const hasCompletions = this.ended.size > this.withheld.size + this.uploading.size;
-    return hasCompletions || this.declining.size > 0 || this.#confirmable().length > 0;
+  get hasBegun(): boolean {
+    return this.state !== "offered" && this.state !== "admitted" && this.state !== "confirming";
+  }
+
+  get awaitsRequeue(): boolean {
+    return this.state === "ended" && this.completion.requeue === true;
+  }
+}
+
+/** The map of each state has its entries in the order in which they have reached it. */
+export class Ledger {
+  readonly entries = new Map<Key, Entry>();
+  readonly offered = new Map<Key, Entry>();
+  /** A handler could begin, so the next report confirms them. */
+  readonly admitted = new Map<Key, Entry>();
+  /** The cluster may have accepted their confirmation. */
+  readonly confirming = new Map<Key, Entry>();
+  readonly running = new Map<Key, Entry>();
+  /** Successes whose children are being sent. */
+  readonly uploading = new Map<Key, Entry>();
+  /** Failures that a signal may yet turn into interruptions. */
+  readonly withheld = new Map<Key, Entry>();
+  readonly ended = new Map<Key, Entry>();
+  /** Running attempts that wait for the cluster to store their declined retry. */
+  readonly declining = new Map<Key, Entry>();
+  /** Attempts that began and will get no result. The cluster might refund one that is not listed. */
+  readonly abandoned: Reference[] = [];
+  readonly #runningJobs = new Set<string>();
+  /** The completions that have asked for the next job. Each may bring one that is confirmed already. */
+  readonly #takingNext = new Set<Entry>();
+
+  add(key: Key, offer: Offer): Entry {
+    const entry = new Entry(key, offer);
+    this.entries.set(key, entry);
+    this.offered.set(key, entry);
+    return entry;
+  }
+
+  move(entry: Entry, state: State): void {
+    this.#leaveState(entry);
+    entry.state = state;
+    this[state].set(entry.key, entry);
+    if (state === "running") this.#runningJobs.add(entry.reference.job);
+  }
+
+  remove(entry: Entry): void {
+    this.#leaveState(entry);
+    this.entries.delete(entry.key);
+    this.#takingNext.delete(entry);
+  }
+
+  #leaveState(entry: Entry): void {
+    this[entry.state].delete(entry.key);
+    if (entry.state !== "running") return;
+    this.#runningJobs.delete(entry.reference.job);
+    this.declining.delete(entry.key);
+  }
+
+  /** A job's next attempt waits for the handler of its last. */
+  canBegin(entry: Entry): boolean {
+    return !this.#runningJobs.has(entry.reference.job);
   }
 
   holds(): Reference[] {
-    return [...this.offers.values().map(referenceTo), ...this.begun()];
+    return referencesTo([...this.entries.values()]).concat(this.abandoned);
   }
 
-  /** The attempts that have begun, and whose end the cluster has not acknowledged. */
-  begun(): Reference[] {
-    return [...this.running.values(), ...this.ended.values(), ...this.#abandoned].map(referenceTo);
+  /** For the request to leave. The cluster refunds the attempts that came confirmed and that it omits. */
+  begun(): Reference[] | undefined {
+    if (this.abandoned.length > 0) return undefined;
+    return referencesTo([...this.entries.values()].filter((entry) => entry.hasBegun));
   }
 
-  abandon(attempt: Reference): void {
-    this.#abandoned.push(attempt);
+  dropOffers(evenConfirming = false): void {
+    for (const entry of this.offered.values()) this.remove(entry);
+    for (const entry of this.admitted.values()) this.remove(entry);
+    if (evenConfirming) for (const entry of this.confirming.values()) this.remove(entry);
   }
 
-  runningOf({ job, attempt }: Reference): Running | undefined {
-    const running = this.running.get(job);
-    return running?.attempt === attempt ? running : undefined;
+  /** Returns when the next one is due. */
+  releaseWithheld(time: number): number {
+    for (const entry of this.withheld.values()) {
+      if (time < entry.withheldUntil) return entry.withheldUntil;
+      this.move(entry, "ended");
+    }
+    return Infinity;
   }
 
-  has(attempt: Reference): boolean {
-    const key = keyOf(attempt);
-    return this.offers.has(key) || this.ended.has(key) || this.runningOf(attempt) !== undefined;
+  /** How many more jobs may be on their way to a handler. */
+  #room(width: number): number {
+    return Math.max(0, width - this.admitted.size - this.confirming.size - this.#takingNext.size);
   }
 
-  addOffer(offer: Offer): void {
-    if (!this.has(offer)) this.offers.set(keyOf(offer), offer);
-  }
-
-  /** Whether a confirmed offer is new, and no handler of its job still runs. */
-  canBegin(offer: Offer): boolean {
-    return !this.running.has(offer.job) && !this.ended.has(keyOf(offer));
-  }
-
-  /** The next offers, up to `width` with those that were admitted and have not begun. */
-  admissible(width: number): [string, Offer][] {
-    const next: [string, Offer][] = [];
-    for (const [key, offer] of this.offers) {
-      if (next.length >= this.#room(width)) break;
-      if (!this.#admitted.has(key) && !this.running.has(offer.job)) next.push([key, offer]);
+  /** The next offers, up to `width` with the jobs that are on their way already. */
+  admissible(width: number): Entry[] {
+    const [next, room] = [[] as Entry[], this.#room(width)];
+    for (const entry of this.offered.values()) {
+      if (next.length >= room) break;
+      if (this.canBegin(entry)) next.push(entry);
     }
     return next;
   }
 
   admit(width: number): number {
-    const next = this.admissible(width);
-    for (const [key, offer] of next) this.#admitted.set(key, offer);
-    return next.length;
+    const entries = this.admissible(width);
+    for (const entry of entries) this.move(entry, "admitted");
+    return entries.length;
   }
 
-  /** Lets the results that are about to be sent take other jobs, as far as `width` has room. */
-  allowTakeNext(width: number): void {
-    for (const key of this.ended.keys()) {
-      if (this.#room(width) <= 0) break;
-      if (!this.#sent.has(key) && this.#isDue(key)) this.#takingNext.add(key);
+  get hasReports(): boolean {
+    return this.ended.size + this.declining.size > 0 || this.#confirmable().length > 0;
+  }
+
+  #confirmable(): Entry[] {
+    const entries = [...this.confirming.values(), ...this.admitted.values()];
+    return entries.filter((entry) => this.canBegin(entry));
+  }
+
+  /** Skips those that do not fit in one poll. */
+  dueResults(): Entry[] {
+    const fitting = [];
+    let room = RESULTS_BYTES_MAX;
+    for (const entry of this.ended.values().take(COMPLETIONS_MAX)) {
+      if (entry.resultBytes > room) continue;
+      room -= entry.resultBytes;
+      fitting.push(entry);
     }
+    return fitting;
   }
 
-  cancelTakeNext(): void {
-    this.#takingNext.clear();
-  }
-
-  /** The confirmations, completions and declined retries for the next poll. */
-  reports(mayTakeNext: boolean) {
-    const started = this.#confirmable().map(referenceTo);
-    for (const reference of started) this.#sent.add(keyOf(reference));
-    const completed = [];
-    let bytes = 0;
-    for (const [key, result] of this.ended) {
-      if (completed.length === COMPLETIONS_MAX || bytes >= PART_BYTES_MAX) break;
-      if (!this.#isDue(key)) continue;
-      bytes += variableBytes(result);
-      this.#sent.add(key);
-      const takesNext = mayTakeNext && this.#takingNext.has(key);
-      completed.push(takesNext ? { ...result, take_next: true } : result);
-    }
-    const declined = Array.from(this.declining.values(), ([it]) => referenceTo(it));
-    return { started, completed, no_retry: declined.length > 0 ? declined : undefined };
-  }
-
-  /** Returns when the next one is due. */
-  releaseWithheld(time: number): number {
-    // They are in the order of their times.
-    for (const [key, until] of this.withheld) {
-      if (time < until) return until;
-      this.withheld.delete(key);
-    }
-    return Infinity;
-  }
-
-  /** Tells the attempt's handler. Returns false if that does not wait for the result. */
-  endDecline(key: string, isStored: boolean): boolean {
-    this.declining.get(key)?.[1].setResult(isStored);
-    return this.declining.delete(key);
-  }
-
-  awaitsRequeue(key: string): boolean {
-    return this.ended.get(key)?.requeue === true;
-  }
-
-  takeOffer(key: string): Offer | undefined {
-    const offer = this.offers.get(key);
-    if (!offer) return undefined;
-    this.offers.delete(key);
-    this.#admitted.delete(key);
-    this.#sent.delete(key);
-    return offer;
-  }
-
-  /** Keeps those whose confirmation was sent, because the cluster may have accepted it. */
-  dropOffers(): void {
-    for (const key of this.offers.keys()) if (!this.#sent.has(key)) this.takeOffer(key);
-  }
-
-  forget(key: string): void {
-    this.takeOffer(key);
-    if (this.ended.delete(key)) this.onForgotten(key);
-    this.#sent.delete(key);
-    this.#takingNext.delete(key);
-    this.withheld.delete(key);
-    this.endUpload(key);
-    for (const forgotten of this.watchers) forgotten.add(key);
-  }
-
-  /** Returns the attempt's result, if its children were being sent. */
-  endUpload(key: string): Completion | undefined {
-    this.uploading.get(key)?.abort(ABORTED);
-    return this.uploading.delete(key) ? this.ended.get(key) : undefined;
-  }
-
-  /** Replaces a value that the cluster may have rejected. Returns false if there is none. */
-  dropValue(key: string): boolean {
-    const result = this.ended.get(key);
-    if (result?.value === undefined) return false;
-    delete result.value;
-    result.value_error = "the cluster rejected the result that had it";
-    return true;
-  }
-
-  /** Lets a completion pass whose cost the cluster rejects. Returns false if it has none. */
-  dropCost(key: string): boolean {
-    const result = this.ended.get(key);
-    return result?.cost !== undefined && delete result.cost;
-  }
-
-  /** Removes a part of a result that the cluster rejects. Returns its name, if one was left. */
-  simplify(key: string): string | undefined {
-    if (this.dropCost(key)) return "cost";
-    if (this.dropValue(key)) return "value";
-    const result = this.ended.get(key);
-    if (result?.throttled) {
-      delete result.throttled;
-      // The vendor has refused the work, so the job must not succeed.
-      result.code ||= 1;
-      return "backoff";
-    }
-    if (result?.description === undefined) return undefined;
-    delete result.description;
-    return "description";
-  }
-
-  #isDue(key: string): boolean {
-    return !this.withheld.has(key) && !this.uploading.has(key);
-  }
-
-  #room(width: number): number {
-    return width - this.#admitted.size - this.#takingNext.size;
-  }
-
-  #confirmable(): Offer[] {
-    return [...this.#admitted.values()].filter((offer) => !this.running.has(offer.job));
+  /** The completions ask for the next job, up to `width` with the jobs that are on their way already. */
+  takeReports(results: Entry[], width: number): Reports {
+    const confirmed = this.#confirmable().slice(0, CONFIRMATIONS_MAX);
+    for (const entry of confirmed) this.move(entry, "confirming");
+    // Offers that wait for room go first.
+    const offers = this.admissible(width).length;
+    const completed = results.map((entry) => {
+      // An earlier report may have been applied, so its repeat must not ask for more.
+      if (this.#room(width) > offers) this.#takingNext.add(entry);
+      const takesNext = width > 0 && this.#takingNext.has(entry);
+      return takesNext ? { ...entry.completion, take_next: true } : entry.completion;
+    });
+    const declined = referencesTo([...this.declining.values()].slice(0, CONFIRMATIONS_MAX));
+    const no_retry = declined.length > 0 ? declined : undefined;
+    return { started: referencesTo(confirmed), completed, no_retry };
   }
 }

@@ -2,16 +2,17 @@
 //
 // The leader asks for output with `follow`, and does all the timing. An attempt that writes nothing,
 // reports no progress and has no reader has no entry here.
+import { FAILURE_BYTES_MAX } from "../../base/handler-messages";
 import type { JobProgress } from "../../base/thread-messages";
 import { now } from "../../base/time";
 import { SharedLog } from "../handlers/shared-log";
 import { SharedProgress } from "../handlers/shared-progress";
-import { variableBytes } from "./bodies";
-import { type Completion, keyOf, type Ledger, type Reference, type Running } from "./ledger";
+import type { Completion, Follow, Reference } from "./events";
+import { keyOf } from "./ledger";
+import type { Key, Poll, PollBody } from "./orders";
 import { Output } from "./output";
 
 const DESCRIPTION_BYTES_MAX = 4 * 1024;
-const FAILURE_BYTES_MAX = 16 * 1024;
 const TEXT_BYTES_MAX = 512 * 1024;
 /** For the text and the completions of a poll together, because a proxy often accepts only 1 MiB. */
 const POLL_BYTES_MAX = 960 * 1024;
@@ -20,13 +21,7 @@ const PROGRESS_INTERVAL_MS = 1000;
 const PROGRESS_CHECK_MS = 250;
 const NO_OUTPUT = new Output();
 
-/** Someone reads this attempt, and has its output up to `offset`. */
-export interface Follow extends Reference {
-  offset: number;
-}
-
-export interface LiveFields {
-  output?: (Follow & { text: string })[];
+export interface LiveBody extends PollBody {
   progress?: (Reference & JobProgress)[];
 }
 
@@ -39,20 +34,20 @@ interface Progress {
 
 export class Live {
   /** `call` is set if the handler has logged. */
-  readonly #outputs = new Map<string, { output: Output; call?: number }>();
-  readonly #progress = new Map<string, Progress>();
-  readonly #follows = new Map<string, Follow>();
-  /** The followed attempts whose output the next poll sends. */
-  readonly #due = new Set<string>();
+  readonly #outputs = new Map<Key, { output: Output; call?: number }>();
+  readonly #progress = new Map<Key, Progress>();
   #progressAllowedAt = -Infinity;
 
   constructor(
-    private readonly ledger: Pick<Ledger, "has">,
     /** Lets the application's thread reuse the buffers of a call's log. */
     private readonly release: (call: number) => void,
   ) {}
 
-  attach(kind: "log" | "progress", running: Running, memory: SharedArrayBuffer): void {
+  attach(
+    kind: "log" | "progress",
+    running: Reference & { call: number },
+    memory: SharedArrayBuffer,
+  ): void {
     const key = keyOf(running);
     if (kind === "progress") {
       this.#progress.set(key, { attempt: running, shared: new SharedProgress(memory) });
@@ -80,28 +75,14 @@ export class Live {
   }
 
   /** Drops the output of an attempt that has ended. */
-  forget(key: string): void {
+  forget(key: Key): void {
     const call = this.#outputs.get(key)?.call;
     if (call !== undefined) this.release(call);
     this.#outputs.delete(key);
   }
 
-  follow(follows: Follow[]): void {
-    for (const follow of follows) {
-      if (!this.ledger.has(follow)) continue;
-      this.#follows.set(keyOf(follow), follow);
-      this.#due.add(keyOf(follow));
-    }
-  }
-
-  /** After this, no poll has output until the leader asks again. */
-  forgetFollows(): void {
-    this.#follows.clear();
-    this.#due.clear();
-  }
-
   /** Whether a poll must be sent for progress alone. */
-  get isProgressDue(): boolean {
+  get hasNewProgress(): boolean {
     if (this.#progress.size === 0 || now() < this.#progressAllowedAt) return false;
     return this.#progress.values().some(({ shared, sent }) => {
       const { done, total } = shared.read();
@@ -109,42 +90,32 @@ export class Live {
     });
   }
 
-  /** When to read `isProgressDue` again. */
+  /** When to read `hasNewProgress` again. */
   get progressCheckAt(): number {
     if (this.#progress.size === 0) return Infinity;
     return now() < this.#progressAllowedAt ? this.#progressAllowedAt : now() + PROGRESS_CHECK_MS;
   }
 
-  acknowledge({ progress = [] }: LiveFields): void {
+  acknowledge({ progress = [] }: LiveBody): void {
     for (const sent of progress) {
       const entry = this.#progress.get(keyOf(sent));
       if (entry) entry.sent = sent;
     }
   }
 
-  /** The fields for a poll with these completions. What was due is not sent again if it fails. */
-  takeFields(completed: Completion[] = []): LiveFields {
-    for (const [key, follow] of this.#follows) {
-      if (this.ledger.has(follow)) continue;
-      this.#follows.delete(key);
-      this.#due.delete(key);
-    }
-    const isFollowDue = this.#due.size > 0;
-    return { output: this.#takeOutput(completed), progress: this.#takeProgress(isFollowDue) };
+  /** Returns its body, with what only the handlers know. */
+  complete({ body, resultBytes, mustListProgress }: Poll): LiveBody {
+    const output = body.output && this.#read(body.output, resultBytes);
+    const progress = this.#takeProgress(mustListProgress || output !== undefined);
+    return output || progress ? { ...body, output, progress } : body;
   }
 
-  #takeOutput(completed: Completion[]): LiveFields["output"] {
-    if (this.#follows.size === 0) return undefined;
-    const keys = this.#due.union(new Set(completed.map(keyOf))).intersection(this.#follows);
-    this.#due.clear();
-    if (keys.size === 0) return undefined;
-    const wanted = [...keys].map((key) => {
-      const follow = this.#follows.get(key)!;
-      const output = this.#outputs.get(key)?.output ?? NO_OUTPUT;
+  #read(follows: Follow[], resultBytes: number): (Follow & { text: string })[] {
+    const wanted = follows.map((follow) => {
+      const output = this.#outputs.get(keyOf(follow))?.output ?? NO_OUTPUT;
       return { follow, output, bytes: output.bytesFrom(follow.offset) };
     });
-    const completedBytes = completed.reduce((sum, it) => sum + variableBytes(it), 0);
-    let bytesLeft = Math.max(0, Math.min(TEXT_BYTES_MAX, POLL_BYTES_MAX - completedBytes));
+    let bytesLeft = Math.max(0, Math.min(TEXT_BYTES_MAX, POLL_BYTES_MAX - resultBytes));
     // The smallest come first, so that the larger ones share what those leave.
     wanted.sort((a, b) => a.bytes - b.bytes);
     return wanted.map(({ follow: { job, attempt, offset }, output }, index) => {
@@ -154,9 +125,9 @@ export class Live {
     });
   }
 
-  #takeProgress(isFollowDue: boolean): LiveFields["progress"] {
+  #takeProgress(isDue: boolean): LiveBody["progress"] {
     if (this.#progress.size === 0) return undefined;
-    if (!isFollowDue && now() < this.#progressAllowedAt) return undefined;
+    if (!isDue && now() < this.#progressAllowedAt) return undefined;
     this.#progressAllowedAt = now() + PROGRESS_INTERVAL_MS;
     return Array.from(this.#progress.values(), ({ attempt: { job, attempt }, shared }) => {
       return { job, attempt, ...shared.read() };

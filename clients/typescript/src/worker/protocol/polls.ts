@@ -1,288 +1,234 @@
-// Sends a worker's polls, and keeps its lease.
-import { setTimeout as sleep } from "node:timers/promises";
-import type { Offer, WorkerSettings } from "../../base/handler-messages";
-import { ABORTED, Signal } from "../../base/signal";
-import { type ApiRequest, decodeError } from "../../base/thread-messages";
-import { now } from "../../base/time";
-import { USABLE_SHARE } from "../../cluster/renewals";
-import { type ApiResponse, isSuccess, rejection } from "../../http/api-response";
-import { Failure, RESPONSE_MS } from "../../http/retries";
-import type { Sender } from "../../http/sender";
-import { pollBody } from "./bodies";
-import { type Completion, inPolls, keyOf, type Ledger, type Reference } from "./ledger";
-import type { Follow, Live } from "./live";
-import { workerPath, type Warn } from "./registration";
+// When a worker polls, and what each poll says. Part of the state machine.
+//
+// The long poll and the report each go round: idle ──► pausing, unless the last made progress ──► sent ──► idle
+import { RESPONSE_MS } from "../../http/retries";
+import type { Follow, PollResponse, Rejection } from "./events";
+import type { Lease } from "./lease";
+import { type Entry, keyOf, type Ledger } from "./ledger";
+import type { Key, Order, Poll, PollBody, PollKind, Reports } from "./orders";
 
 const WAIT_MS_MAX = 10_000;
+const TIMEOUT_MS_MIN = 500;
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 1000;
 const WARN_AFTER_MS = 5000;
-const EXIT_MARGIN_MS = 1000;
-/** A response that brings jobs is soon followed by a report, which gets the same updates as a long poll. */
+/** A report's response has the same updates, so a worker that gets jobs from it needs no long poll. */
 const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
 /** Another node may accept a key that is being replaced. */
 const DENIALS_MAX = 5;
 
-export interface AttemptResult extends Reference {
-  state?: string;
-  error?: string;
-}
+export type Status = "open" | "busy" | "draining";
 
-export interface PollResponse {
-  lease_ms: number;
-  server_timeout_ms: number;
-  launches: Offer[];
-  started: AttemptResult[];
-  completed: AttemptResult[];
-  no_retry?: AttemptResult[];
-  stop: (Reference & { reason: string })[];
-  follow?: Follow[];
-  traceparents?: Record<string, string>;
-  drain?: boolean;
-  standby?: boolean;
-}
+/** The one poll of its kind that may be in flight. */
+class Slot {
+  state: "idle" | "pausing" | "sent" = "idle";
+  pauseMs = 0;
+  /** While it is pausing. */
+  sendAt = Infinity;
+  sentAt = 0;
+  status: Status = "open";
+  results: Entry[] = [];
+  hasOutput = false;
+  hasProgress = false;
+  /** Whether it was sent before any response had come. */
+  isFirst = false;
+  /** What was forgotten since it was sent. Its response may still offer or stop those. */
+  readonly forgotten = new Set<Key>();
 
-export interface Listener {
-  /** Applies a response, except for the attempts given. Returns whether it changed anything. */
-  apply(response: PollResponse, forgotten: Set<string>): boolean;
-  register(): Promise<unknown>;
-  wake(): void;
-  warn: Warn;
-}
+  constructor(readonly kind: PollKind) {}
 
-/** One poll in flight. */
-interface Slot {
-  signal?: Signal;
-  pauseMs: number;
+  isDue(time: number, isWanted: boolean, jitter: number): boolean {
+    if (isWanted && this.state === "idle") {
+      this.state = "pausing";
+      this.sendAt = time + this.pauseMs * jitter;
+    }
+    return time >= this.sendAt;
+  }
+
+  endPause(): void {
+    this.pauseMs = 0;
+    if (this.state === "pausing") [this.state, this.sendAt] = ["idle", Infinity];
+  }
 }
 
 export class Polls {
-  readonly incarnation = Date.now() * 1000 + Math.floor(Math.random() * 1000);
-  /** When handlers are told that the lease is ending. */
-  usableUntil = Infinity;
-  /** If a handler still runs: when the process is asked to exit, and when its kill begins and must be done. */
-  exitAt = Infinity;
-  killAt = Infinity;
-  killedBy = Infinity;
-  isDraining = false;
-  isBusy = false;
-  /** Set if the process ends for an unknown reason, so that its jobs count as lost. */
-  hasCrashed = false;
-  isOnStandby = false;
-  /** That of the cluster whose jobs the worker runs. */
-  epoch: number | undefined;
-  /** Why the worker cannot go on. */
-  error: Error | undefined;
-  readonly #longPoll: Slot = { pauseMs: 0 };
-  readonly #report: Slot = { pauseMs: 0 };
+  readonly longPoll = new Slot("long_poll");
+  readonly report = new Slot("report");
+  status: Status = "open";
+  hasNewProgress = false;
   #number = 0;
   #longPollAt = -Infinity;
-  #renewedAt = -Infinity;
-  #workerTimeoutMs = 0;
-  #reportedStatus: string;
+  #reportedStatus: Status = "open";
   #failingSince = Infinity;
   #hasWarned = false;
   #denials = 0;
+  /** From where the leader has last asked for the output of each followed attempt. */
+  readonly #offsets = new Map<Key, number>();
+  /** The requests for output that the next poll responds to. If that fails, the leader asks again. */
+  readonly #asked = new Set<Key>();
 
   constructor(
-    private readonly sender: Sender,
-    private readonly settings: WorkerSettings,
-    readonly workerId: string,
     private readonly ledger: Ledger,
-    private readonly live: Live,
-    private readonly listener: Listener,
-  ) {
-    this.#reportedStatus = JSON.stringify(this.#status());
+    private readonly lease: Lease,
+    private readonly orders: Order[],
+    private readonly requeue: boolean,
+  ) {}
+
+  slot(kind: PollKind): Slot {
+    return kind === "report" ? this.report : this.longPoll;
   }
 
-  /** Starts the polls that are due. Returns when to call it again, unless it wakes the worker first. */
-  send(): number {
-    const mustReport = () =>
-      this.ledger.hasReports ||
-      this.live.isProgressDue ||
-      JSON.stringify(this.#status()) !== this.#reportedStatus;
-    if (!this.#report.signal && mustReport()) {
-      void this.#poll(this.#report);
-      this.#longPollAt = now() + SLOW_REPORT_MS;
+  noteForgotten(key: Key): void {
+    if (this.longPoll.state === "sent") this.longPoll.forgotten.add(key);
+    if (this.report.state === "sent") this.report.forgotten.add(key);
+  }
+
+  /** Orders the polls that are due. Returns when the next one is. */
+  send(time: number, mayReport: boolean, nextJobs: number, jitter: number): number {
+    const { longPoll, report, ledger } = this;
+    const hasNews = this.hasNewProgress || this.status !== this.#reportedStatus;
+    const mustReport = report.state === "idle" && (hasNews || (mayReport && ledger.hasReports));
+    if (mustReport) this.#longPollAt = time + SLOW_REPORT_MS;
+    if (report.isDue(time, mustReport, jitter)) {
+      const results = ledger.dueResults();
+      this.orders.push(this.build(time, report, results, ledger.takeReports(results, nextJobs)));
     }
-    if (!this.#longPoll.signal && now() >= this.#longPollAt) void this.#poll(this.#longPoll);
-    return Math.min(this.#longPoll.signal ? Infinity : this.#longPollAt, this.live.progressCheckAt);
-  }
-
-  close(): void {
-    for (const slot of [this.#longPoll, this.#report]) slot.signal?.abort(ABORTED);
-  }
-
-  /** The polls that another process sends for this one, without reading their responses. */
-  finalReports(completions: Completion[]): ApiRequest[] {
-    return [...inPolls(completions)].flatMap((completed) => {
-      const { output } = this.live.takeFields(completed);
-      // A rejection of the output must not lose the completions, and repeating them is harmless.
-      const variants = output ? [{ output }, {}] : [{}];
-      return variants.map((fields) => this.#request({ ...fields, wait_ms: 0 }, completed));
-    });
-  }
-
-  #request(fields: object, completed: Completion[] | undefined): ApiRequest {
-    const { incarnation } = this;
-    const own = { incarnation, number: ++this.#number, holds: this.ledger.holds() };
-    const body = pollBody({ ...own, ...this.#status(), ...fields }, completed);
-    return { method: "POST", path: `${workerPath(this.workerId)}/poll`, body };
-  }
-
-  /** Whether the worker takes jobs, and what the cluster must do with them if it is lost. */
-  #status(): object {
-    // The cluster blames a loss during a drain on the deploy, and would not run those jobs apart.
-    const draining = this.isDraining && !this.hasCrashed;
-    return {
-      draining,
-      busy: (!draining && (this.isBusy || this.hasCrashed)) || undefined,
-      requeue: this.settings.requeueInterrupted || undefined,
-    };
-  }
-
-  async #poll(slot: Slot): Promise<void> {
-    const signal = (slot.signal = new Signal());
-    if (slot.pauseMs) await sleep(slot.pauseMs * (0.5 + Math.random() / 2));
-    const [forgotten, began] = [new Set<string>(), now()];
-    this.ledger.watchers.add(forgotten);
-    let madeProgress = false;
-    try {
-      madeProgress = await this.#exchange(slot === this.#report, forgotten, signal);
-    } catch (error) {
-      if (error !== ABORTED) this.error = error as Error;
+    if (longPoll.isDue(time, time >= this.#longPollAt, jitter)) {
+      this.orders.push(this.build(time, longPoll, [], {}));
     }
-    this.ledger.watchers.delete(forgotten);
-    const hasWaited =
-      now() - began >= Math.min(PAUSE_MS_MAX, this.#workerTimeoutMs / 6 || Infinity);
-    const longerMs = Math.min(Math.max(slot.pauseMs * 2, PAUSE_MS_MIN), PAUSE_MS_MAX);
-    slot.pauseMs = madeProgress || hasWaited ? 0 : longerMs;
-    slot.signal = undefined;
-    this.listener.wake();
+    return Math.min(report.sendAt, longPoll.state === "idle" ? this.#longPollAt : longPoll.sendAt);
   }
 
-  /** Returns whether it made progress, and throws what ends the worker. */
-  async #exchange(isReport: boolean, forgotten: Set<string>, signal: Signal): Promise<boolean> {
-    // The worker's jobs belong to this cluster, and not to one that replaces it.
-    this.sender.throwIfReplaced(this.epoch);
-    const intervalMs = Math.floor(Math.min(this.#workerTimeoutMs / 3, WAIT_MS_MAX));
-    const wasFailing = this.#failingSince < Infinity;
-    // After a failure, the lease needs a quick renewal.
-    const waitMs = isReport || wasFailing ? 0 : intervalMs;
-    const status = JSON.stringify(this.#status());
-    const canBegin = !this.isDraining && !this.isBusy && now() < this.usableUntil;
-    const reports = isReport ? this.ledger.reports(canBegin) : undefined;
-    const live = this.live.takeFields(reports?.completed);
-    const fields = {
-      started: reports?.started,
-      no_retry: reports?.no_retry,
-      wait_ms: waitMs,
-      ...live,
-    };
-    const request = this.#request(fields, reports?.completed);
+  build(time: number, slot: Slot, results: Entry[], reports: Reports): Poll {
+    const isReport = slot === this.report;
+    const intervalMs = Math.min(this.lease.workerTimeoutMs / 3, WAIT_MS_MAX);
     // A report waits for a commit.
     const timeoutMsMax = isReport ? WAIT_MS_MAX : RESPONSE_MS;
-    const responseMs = intervalMs ? Math.min(timeoutMsMax, Math.max(intervalMs, 500)) : WAIT_MS_MAX;
-    const response = await this.sender.attempt(request, {
-      signal,
-      responseMs: waitMs + responseMs,
-      isLongPoll: waitMs > 0,
-    });
-    if (response instanceof Failure) return this.#noteFailure(response.message);
-    this.epoch = response.epoch;
-    if (live.output && [400, 413].includes(response.status)) {
-      // The output may be the only cause, so the repeat has the same completions.
-      this.live.forgetFollows();
-      return true;
+    const timeoutMs = Math.min(timeoutMsMax, Math.max(intervalMs, TIMEOUT_MS_MIN));
+    const body: PollBody = {
+      number: ++this.#number,
+      // After a failure, the lease needs a quick renewal.
+      wait_ms: isReport || this.#failingSince < Infinity ? 0 : Math.round(intervalMs),
+      holds: this.ledger.holds(),
+      draining: this.status === "draining",
+      busy: this.status === "busy" || undefined,
+      requeue: this.requeue || undefined,
+      output: this.#takeOutput(results),
+      ...reports,
+    };
+    slot.state = "sent";
+    slot.sendAt = Infinity;
+    slot.sentAt = time;
+    slot.forgotten.clear();
+    slot.status = this.status;
+    slot.results = results;
+    slot.isFirst = !intervalMs;
+    slot.hasOutput = body.output !== undefined;
+    slot.hasProgress = isReport && this.hasNewProgress;
+    if (isReport) this.hasNewProgress = false;
+    return {
+      type: "poll",
+      kind: slot.kind,
+      body,
+      timeoutMs: slot.isFirst ? WAIT_MS_MAX : timeoutMs,
+      resultBytes: results.reduce((sum, entry) => sum + entry.resultBytes, 0),
+      mustListProgress: slot.hasProgress,
+    };
+  }
+
+  #takeOutput(results: Entry[]): Follow[] | undefined {
+    if (this.#offsets.size === 0) return undefined;
+    // A completion brings the last lines, because the leader cannot ask for them afterwards.
+    for (const entry of results) this.#asked.add(entry.key);
+    const output = [];
+    for (const [key, offset] of this.#offsets) {
+      const entry = this.ledger.entries.get(key);
+      if (!entry) this.#offsets.delete(key);
+      else if (this.#asked.has(key)) output.push({ ...entry.reference, offset });
     }
-    if (!isSuccess(response)) return this.#onRejection(response, reports?.completed ?? []);
-    const body = response.body as PollResponse;
-    if (!this.#renew(body, response.sentAt)) return false;
-    // The response to a long poll can come after that to a later report.
-    if (isReport) this.live.acknowledge(live);
-    if (body.standby && !this.isOnStandby) {
-      this.listener.warn(`waiting until the previous worker ${this.workerId} has drained`);
-    }
-    this.isOnStandby = body.standby === true;
-    const isFirstResponse = !intervalMs;
-    const isStatusReport = isReport && status !== this.#reportedStatus;
-    if (isStatusReport) this.#reportedStatus = status;
+    this.#asked.clear();
+    return output.length > 0 ? output : undefined;
+  }
+
+  /** Must follow the offers of the response, whose output it may ask for. */
+  onSuccess(time: number, slot: Slot, response: PollResponse, hasChanges: boolean): void {
+    let madeProgress = hasChanges || slot.isFirst || this.#failingSince < Infinity;
     [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
-    const hasChanges = this.listener.apply(body, forgotten);
-    const bringsJobs = body.launches.length + body.started.length > 0;
-    const quietUntil = bringsJobs ? now() + QUIET_MS : -Infinity;
-    this.#longPollAt = isReport ? quietUntil : Math.max(this.#longPollAt, quietUntil);
-    if (body.follow?.length) {
-      this.live.follow(body.follow);
-      this.#longPollAt = -Infinity;
-      return true;
+    if (slot === this.report) {
+      madeProgress ||= slot.hasProgress || slot.status !== this.#reportedStatus;
+      this.#reportedStatus = slot.status;
+      // This report has ended the long poll early, which is no reason to pause.
+      if (slot.hasProgress) this.longPoll.endPause();
+      const bringsJobs = response.launches.length + response.started.length > 0;
+      if (madeProgress) this.#longPollAt = time + (bringsJobs ? QUIET_MS : 0);
     }
-    const isProgressReport = isReport && live.progress !== undefined;
-    // This report has ended the long poll early, which is no reason to pause.
-    if (isProgressReport) this.#longPoll.pauseMs = 0;
-    return hasChanges || isFirstResponse || wasFailing || isStatusReport || isProgressReport;
+    for (const request of response.follow ?? []) {
+      // The leader paces these requests, so they need no pause.
+      [this.#longPollAt, madeProgress] = [time, true];
+      const key = keyOf(request);
+      if (!this.ledger.entries.has(key)) continue;
+      this.#offsets.set(key, request.offset);
+      this.#asked.add(key);
+    }
+    this.end(time, slot, madeProgress);
   }
 
-  /** Returns false if the response is so late, as in a paused process, that no job may start. */
-  #renew({ lease_ms: leaseMs, server_timeout_ms }: PollResponse, sentAt: number): boolean {
-    const usableUntil = sentAt + leaseMs * USABLE_SHARE;
-    if (!(now() < usableUntil)) return false;
-    if (sentAt > this.#renewedAt) {
-      const marginMs = Math.min(EXIT_MARGIN_MS, leaseMs / 24);
-      [this.#renewedAt, this.usableUntil] = [sentAt, usableUntil];
-      this.killedBy = sentAt + leaseMs - marginMs;
-      this.killAt = this.killedBy - marginMs / 2;
-      this.exitAt = this.killedBy - marginMs;
-      this.#workerTimeoutMs = server_timeout_ms;
-    }
-    return true;
-  }
-
-  async #onRejection(
-    { status, body, sentAt }: ApiResponse,
-    completed: Reference[],
-  ): Promise<boolean> {
-    const error = rejection(status, body);
-    if (status === 413 && this.#dropValues(completed, error.message)) return true;
-    // A proxy's response says nothing about this worker.
-    const isTransient = [413, 429].includes(status) || status >= 500;
-    if (isTransient || error.code === "unexpected_response")
-      return this.#noteFailure(error.message);
-    if (error.code === "unknown_server") {
-      // It may have been registered since.
-      if (sentAt < this.#renewedAt) return false;
-      // Only an offline worker expires, so any other was deleted on purpose.
-      if (now() >= this.#renewedAt + this.#workerTimeoutMs) {
-        await this.listener.register();
-        return false;
-      }
-    }
-    if (status === 400 && completed.filter((it) => this.ledger.dropCost(keyOf(it))).length > 0) {
-      this.listener.warn(`reporting results without their costs: ${error.message}`);
-      return true;
-    }
-    if (status === 400 && this.#dropValues(completed, error.message)) return true;
-    const isDenial = status === 401 || status === 403;
-    if (isDenial && ++this.#denials < DENIALS_MAX) return this.#noteFailure(error.message);
-    throw decodeError(error);
-  }
-
-  /** No value may keep a result from the cluster. Returns false if these have none. */
-  #dropValues(completed: Reference[], cause: string): boolean {
-    if (completed.filter((it) => this.ledger.dropValue(keyOf(it))).length === 0) return false;
-    this.listener.warn(`reporting results without their values: ${cause}`);
-    return true;
-  }
-
-  #noteFailure(cause: string): false {
-    this.#failingSince = Math.min(this.#failingSince, now());
-    if (now() >= this.#failingSince + WARN_AFTER_MS && !this.#hasWarned) {
+  onFailure(time: number, slot: Slot, cause: string): void {
+    this.#failingSince = Math.min(this.#failingSince, time);
+    if (time >= this.#failingSince + WARN_AFTER_MS && !this.#hasWarned) {
       this.#hasWarned = true;
-      this.listener.warn(
-        `worker ${this.workerId} cannot reach the cluster, and keeps trying: ${cause}`,
-      );
+      const message = `cannot reach the cluster, and keeps trying: ${cause}`;
+      this.orders.push({ type: "warn", topic: "unreachable", message });
     }
-    return false;
+    this.end(time, slot, false);
+  }
+
+  /** Returns whether the worker can go on. */
+  onRejection(time: number, slot: Slot, { status, code, cause }: Rejection): boolean {
+    const { renewedAt, workerTimeoutMs } = this.lease;
+    const part = status === 413 && this.#reduce(slot);
+    if (part) {
+      const message = `repeats a poll without the ${part} of its jobs: ${cause}`;
+      this.orders.push({ type: "warn", topic: "too_large", message });
+      this.end(time, slot, true);
+    } else if ([413, 429].includes(status) || status >= 500 || code === "unexpected_response") {
+      // A proxy's response says nothing about this worker.
+      this.onFailure(time, slot, cause);
+    } else if (code === "unknown_server" && slot.sentAt < renewedAt) {
+      // It may have been registered since.
+      this.end(time, slot, false);
+    } else if (code === "unknown_server" && time >= renewedAt + workerTimeoutMs) {
+      // Only an offline worker expires, so any other was deleted on purpose.
+      this.orders.push({ type: "register", kind: slot.kind });
+    } else if ([401, 403].includes(status) && this.#denials + 1 < DENIALS_MAX) {
+      this.#denials++;
+      this.onFailure(time, slot, cause);
+    } else return false;
+    return true;
+  }
+
+  /** Drops a part of a poll that was too large. Returns its name, if there was one. */
+  #reduce(slot: Slot): string | undefined {
+    if (slot.hasOutput) {
+      this.#offsets.clear();
+      this.#asked.clear();
+      return "output";
+    }
+    const valued = slot.results.filter(({ completion }) => completion.value !== undefined);
+    for (const { completion } of valued) {
+      delete completion.value;
+      completion.value_error = "the request that reported it was rejected";
+    }
+    return valued.length > 0 ? "values" : undefined;
+  }
+
+  end(time: number, slot: Slot, madeProgress: boolean): void {
+    const timeoutMs = this.lease.workerTimeoutMs;
+    const hasWaited = timeoutMs > 0 && time - slot.sentAt >= Math.min(PAUSE_MS_MAX, timeoutMs / 6);
+    const longerMs = Math.min(Math.max(slot.pauseMs * 2, PAUSE_MS_MIN), PAUSE_MS_MAX);
+    slot.state = "idle";
+    slot.pauseMs = madeProgress || hasWaited ? 0 : longerMs;
+    slot.results = [];
   }
 }

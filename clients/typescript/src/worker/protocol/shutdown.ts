@@ -3,67 +3,45 @@ import { until } from "../../base/deadlines";
 import { Signal } from "../../base/signal";
 import type { ApiRequest } from "../../base/thread-messages";
 import { now } from "../../base/time";
-import { messageOf } from "../../errors";
 import { bodyOf } from "../../http/api-response";
 import type { Sender } from "../../http/sender";
-import type { ForcedExit } from "./forced-exit";
-import type { Ledger } from "./ledger";
+import { type Identity, inParts, pollRequest, variableBytes } from "./bodies";
+import type { Reference } from "./events";
+import { COMPLETIONS_MAX, keyOf } from "./ledger";
 import type { Live } from "./live";
-import type { Polls } from "./polls";
-import { type Warn, workerPath } from "./registration";
-import { isOwn, resultAtExit } from "./results";
+import type { Poll } from "./orders";
+import { workerPath } from "./registration";
 
 const RESPONSE_WAIT_MS = 3000;
 
-export class Departure {
-  constructor(
-    private readonly sender: Sender,
-    private readonly polls: Polls,
-    private readonly ledger: Ledger,
-    private readonly live: Live,
-  ) {}
+/** Tells the cluster that it need not wait for the lease to end. */
+export function leaveRequest(identity: Identity, holds: Reference[] | undefined): ApiRequest {
+  const body = JSON.stringify({ incarnation: identity.incarnation, holds });
+  return { method: "POST", path: `${workerPath(identity.workerId)}/leave`, body };
+}
 
-  /** Tells the cluster that it need not wait for the lease to end. */
-  async leave(warn: Warn): Promise<void> {
-    await this.#send([this.#leaveRequest()]).catch((error) =>
-      warn(`worker ${this.polls.workerId} failed to leave the cluster: ${messageOf(error)}`),
-    );
-  }
-
-  async kill(exit: ForcedExit, requeues: boolean): Promise<void> {
-    const { polls, ledger } = this;
-    // An unreported job counts as lost, so one that is over its time limit would overrun again.
-    const reported = [...ledger.running.values()].filter(
-      ({ stop }) => exit.canReportAfterwards || stop === "time_limit",
-    );
-    const interrupted = reported.map((running) => {
-      const completion = { job: running.job, attempt: running.attempt, ...resultAtExit(running) };
-      return { ...completion, requeue: requeues && isOwn(running.stop ?? "shutdown") };
-    });
-    for (const completion of interrupted) this.live.finish(completion);
-    const reports = polls.finalReports([...ledger.ended.values(), ...interrupted]);
-    if (exit.canReportAfterwards) {
-      return exit.killAndReport([...reports, this.#leaveRequest()], polls.killedBy);
+/** Splits the last poll into requests that a proxy accepts. Nobody reads their responses. */
+export function lastReports(identity: Identity, live: Live, poll: Poll): ApiRequest[] {
+  const requests = [];
+  let { number } = poll.body;
+  for (const completed of inParts(poll.body.completed!, COMPLETIONS_MAX, variableBytes)) {
+    const keys = new Set(completed.map(keyOf));
+    const followed = poll.body.output?.filter((it) => keys.has(keyOf(it)));
+    const resultBytes = completed.reduce((sum, it) => sum + variableBytes(it), 0);
+    // A rejection of the output must not lose the completions, and repeating them is harmless.
+    for (const output of followed?.length ? [followed, undefined] : [undefined]) {
+      const body = { ...poll.body, number: number++, completed, output };
+      requests.push(pollRequest(identity, live.complete({ ...poll, body, resultBytes })));
     }
-    // The handlers go on until the cluster has responded. The kill follows any outcome.
-    await this.#send(reports).catch(() => {});
-    exit.kill(polls.killedBy);
   }
+  return requests;
+}
 
-  #send(requests: ApiRequest[]): Promise<void> {
-    return until(now() + RESPONSE_WAIT_MS, new Signal(), async (signal) => {
-      let response;
-      // A rejected report is followed by its repeat without the output.
-      for (const request of requests) response = await this.sender.insist(request, { signal });
-      if (response) bodyOf(response);
-    });
-  }
-
-  #leaveRequest(): ApiRequest {
-    const { workerId, incarnation, hasCrashed } = this.polls;
-    // The cluster refunds what `take_next` has confirmed beyond these, but first drains the worker.
-    const holds = hasCrashed ? undefined : this.ledger.begun();
-    const body = JSON.stringify({ incarnation, holds });
-    return { method: "POST", path: `${workerPath(workerId)}/leave`, body };
-  }
+/** Only the last response counts, because a rejected report is followed by its repeat. */
+export function sendBriefly(sender: Sender, requests: ApiRequest[]): Promise<void> {
+  return until(now() + RESPONSE_WAIT_MS, new Signal(), async (signal) => {
+    let response;
+    for (const request of requests) response = await sender.insist(request, { signal });
+    if (response) bodyOf(response);
+  });
 }

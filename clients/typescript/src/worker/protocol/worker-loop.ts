@@ -1,108 +1,113 @@
-// A worker's event loop, on the worker thread: it starts and stops handlers, and drains.
-//
-// working ──► draining: jobs finish ──► stopping: handlers are told ──► the process exits if one goes on
+// Drives a worker's state machine on the worker thread: feeds it events, and performs its orders.
 import { writeSync } from "node:fs";
-import type {
-  Cause,
-  FromHandlers,
-  Offer,
-  Result,
-  Stop,
-  ToHandlers,
-  WorkerSettings,
-} from "../../base/handler-messages";
-import { CHILD_WINDOW_MS } from "../../base/handler-messages";
+import type { Cause, FromHandlers, Offer, Result, Stop } from "../../base/handler-messages";
 import { forHandler, SharedStopState, STOP_REASONS } from "../../base/handler-messages";
+import type { WorkerSettings } from "../../base/handler-messages";
 import { ABORTED, Signal } from "../../base/signal";
+import type { Call, Connection, FromWorker } from "../../base/thread-messages";
+import { decodeError } from "../../base/thread-messages";
 import { now } from "../../base/time";
-import { ENDED_CODES } from "../../quotas/permit-machine";
-import { FermataError } from "../../errors";
+import { FermataError, messageOf } from "../../errors";
+import { isSuccess, rejection } from "../../http/api-response";
+import { Failure } from "../../http/retries";
 import type { Sender } from "../../http/sender";
+import type { Parents } from "../handlers/descendants";
 import { SharedDecline } from "../handlers/shared-decline";
-import { Admission, BLOCKED_MS } from "./admission";
-import type { ForcedExit } from "./forced-exit";
-import { keyOf, Ledger, type Reference, type Running } from "./ledger";
+import { Admission } from "./admission";
+import { type Identity, pollRequest, variableBytes } from "./bodies";
+import type { PollResponse, Reference } from "./events";
+import { ForcedExit } from "./forced-exit";
 import { Live } from "./live";
+import { Machine, REPORT_MS } from "./machine";
+import type { Finish, Key, Order, Poll, PollKind } from "./orders";
 import { Orphans } from "./orphans";
-import { type AttemptResult, type PollResponse, Polls } from "./polls";
 import { register, type Warn } from "./registration";
-import { completionOf, hasSucceeded, isOwn, requeue, resultAtExit } from "./results";
-import { Departure } from "./shutdown";
+import { completionOf, resultAtExit } from "./results";
+import { lastReports, leaveRequest, sendBriefly } from "./shutdown";
 import { Unsettled } from "./unsettled";
-import { Uploads } from "./uploads";
+import { upload } from "./uploads";
 
-/** How long a worker that has stopped its jobs tries to report them. */
-const REPORT_MS = 10_000;
 /** How long a process may take to begin its exit. Its event loop may be blocked. */
 const HALT_MS = 1000;
 /** Leaves an exiting process the time to report an upload that did not finish. */
 const EXIT_UPLOAD_MS = 2000;
 const SLEEP_MS_MAX = 1000;
-/** The longest that results wait to share a report with those of the jobs that have just begun. */
 const LINGER_MS = 1;
 /** A wrapper such as npm forwards a signal, so that it arrives twice. */
 const DEBOUNCE_MS = 200;
 
+/** A call of a handler. The application's thread knows it by its number. */
+interface Running extends Reference {
+  key: Key;
+  call: number;
+  /** The first that it was told. */
+  stop?: Stop;
+  /** The processes that its stop may leave without a parent. */
+  atRisk?: Parents;
+  decline?: SharedDecline;
+}
+
 export class WorkerLoop {
-  readonly #ledger = new Ledger((key) => this.#live.forget(key));
-  readonly #admission = new Admission(this.#ledger, () => this.post(["probe", this.id]));
-  readonly #unsettled = new Unsettled((call, result, cause) => {
-    const end = () => {
-      this.#onEnd(call, result, cause);
-      this.#wake();
-    };
-    const atRisk = this.#calls.get(call)?.atRisk;
-    if (atRisk?.size && !this.#isExiting) this.#orphans.end(atRisk, end);
-    else end();
-  });
-  readonly #live: Live;
+  readonly #id: number;
+  readonly #settings: WorkerSettings;
+  readonly #machine: Machine;
+  readonly #admission: Admission;
+  readonly #forcedExit: ForcedExit;
   readonly #orphans: Orphans;
-  readonly #uploads: Uploads;
   readonly #stopState: SharedStopState;
+  readonly #live = new Live((call) => this.post(["logReleased", this.#id, call]));
+  readonly #unsettled = new Unsettled((call, result, cause) => this.#onReturn(call, result, cause));
+  readonly #warn: Warn = (message) => this.post(["warning", this.#id, message]);
   readonly #calls = new Map<number, Running>();
-  /** The calls that have a grace period. */
-  readonly #told = new Set<Running>();
+  readonly #running = new Map<Key, Running>();
+  /** Of the attempts that have ended, until their upload has. */
+  readonly #children = new Map<Key, string[]>();
+  /** The polls by their kind, and the uploads by their attempt. */
+  readonly #requests = new Map<string, Signal>();
   readonly #registering = new Signal();
-  #polls!: Polls;
-  #departure!: Departure;
+  #identity!: Identity;
+  /** That of the cluster whose jobs the worker runs. */
+  #epoch: number | undefined;
   #wake = () => {};
   #lastCall = 0;
-  /** Until then, results wait for the first turn of the handlers that have just begun. */
-  #lingerEnds = -Infinity;
-  #drainEnds: number | undefined;
-  /** Set once the worker stops its jobs. */
-  #reportsEnd: number | undefined;
-  /** When the uploads of children are interrupted, like handlers that outlast their grace period. */
-  #uploadsEnd = Infinity;
-  /** Set once the process is asked to exit. */
-  #killAt: number | undefined;
+  #finish: Finish | undefined;
+  /** Why no further poll can succeed. */
+  #error: Error | undefined;
+  /** When the process is killed, unless it has begun the exit that it was asked for. */
+  #haltEnds = Infinity;
   /** Set if a job ends the process. It has no culprit if that job has ended. */
   #crash: { culprit: [call: number, Result] | undefined } | undefined;
-  #isExiting = false;
-  #failure: string | undefined;
   #isShuttingDown = false;
-  #notRequeued = 0;
+  #isExiting = false;
   #signals = 0;
   #signalledAt = -Infinity;
 
   constructor(
-    private readonly id: number,
+    [, id, , settings, processSettings, memory]: Extract<Call, { 0: "work" }>,
     private readonly sender: Sender,
-    private readonly settings: WorkerSettings,
-    private readonly forcedExit: ForcedExit,
-    memory: SharedArrayBuffer,
-    private readonly post: (message: ToHandlers) => void,
-    private readonly warn: Warn,
+    connection: Connection,
+    private readonly post: (message: FromWorker) => void,
   ) {
+    const { events, graceMs, drainTimeoutMs, requeueInterrupted: requeue } = settings;
+    const fixed = { lingerMs: LINGER_MS, canKill: false };
+    [this.#id, this.#settings] = [id, settings];
+    this.#machine = new Machine({
+      events: new Set(events),
+      graceMs,
+      drainTimeoutMs,
+      requeue,
+      ...fixed,
+    });
+    this.#admission = new Admission(this.#machine, () => post(["probe", id]));
+    this.#forcedExit = new ForcedExit(processSettings, connection);
+    this.#orphans = new Orphans(processSettings.ancestorMark);
     this.#stopState = new SharedStopState(memory);
-    this.#orphans = new Orphans(forcedExit.settings.ancestorMark);
-    this.#live = new Live(this.#ledger, (call) => post(["logReleased", id, call]));
-    this.#uploads = new Uploads(sender, this.#ledger, this.#live, () => this.#wake(), warn);
   }
 
   receive(message: FromHandlers): void {
     switch (message[0]) {
       case "ended":
+        this.#admission.noteResult(now());
         return this.#unsettled.add(message[2], message[3], message[4]);
       case "failed":
         return this.#unsettled.fail(message[2], message[3]);
@@ -118,8 +123,7 @@ export class WorkerLoop {
         return;
       case "settled":
         this.#unsettled.settle();
-        this.#admission.onResponse(this.#lastCall - message[2]);
-        if (message[2] === this.#lastCall) this.#lingerEnds = -Infinity;
+        this.#admission.onResponse(now(), this.#lastCall - message[2]);
         break;
       case "decline":
         this.#onDecline(message[2], new SharedDecline(message[3]));
@@ -130,88 +134,258 @@ export class WorkerLoop {
       case "signal":
         this.#onSignal();
     }
-    this.#wake();
+    this.#afterEvent();
   }
 
   /** `exit` is aborted when the process exits. No handler runs from then on. */
   async run(exit: Signal): Promise<void> {
     exit.onAbort(() => this.#onExit());
-    const define = (workerId = this.settings.workerId) =>
-      register(
-        (request) => this.sender.insist(request, { signal: this.#registering }),
-        { ...this.settings, workerId },
-        this.warn,
-      );
-    const workerId = await define().catch((error) => {
-      if (error !== ABORTED) throw error;
-    });
-    if (!workerId) return;
-    const { sender, settings } = this;
-    const polls = (this.#polls = new Polls(sender, settings, workerId, this.#ledger, this.#live, {
-      apply: (response, forgotten) => this.#apply(response, forgotten),
-      register: () => define(workerId),
-      wake: () => this.#wake(),
-      warn: this.warn,
-    }));
-    this.#departure = new Departure(sender, polls, this.#ledger, this.#live);
-    await this.#work().finally(() => {
-      polls.close();
-      this.#stopUploads();
+    try {
+      const workerId = await register(this.sender, this.#settings, this.#registering, this.#warn);
+      const incarnation = Date.now() * 1000 + Math.floor(Math.random() * 1000);
+      this.#identity = { workerId, incarnation };
+    } catch (error) {
+      if (error === ABORTED) return;
+      throw error;
+    }
+    const end = await this.#work().finally(() => {
+      for (const signal of this.#requests.values()) signal.abort(ABORTED);
       // A later exit listener must not wait for a declined retry that nobody sends.
       if (this.#isExiting) this.#stopState.setUsableUntil(-Infinity);
     });
-    if (polls.error) throw polls.error;
-    if (!polls.isOnStandby) await this.#departure.leave(this.warn);
-    const unreported = this.#ledger.ended.size;
-    if (this.#failure || this.#notRequeued || unreported) {
-      const counts = `jobs stopped and not requeued: ${this.#notRequeued}, results not reported: ${unreported}`;
-      throw new FermataError(`${this.#failure ?? "the drain was incomplete"}; ${counts}`);
+    if (!end) return this.#killAndReport();
+    if (this.#error) throw this.#error;
+    if (end.outcome === "leave") {
+      await sendBriefly(this.sender, [leaveRequest(this.#identity, end.holds)]).catch((error) =>
+        this.#warn(`${this.#name} failed to leave the cluster: ${messageOf(error)}`),
+      );
+    }
+    if (end.failure || end.notRequeued || end.unreported) {
+      const counts = `jobs stopped and not requeued: ${end.notRequeued}, results not reported: ${end.unreported}`;
+      throw new FermataError(`${end.failure ?? "the drain was incomplete"}; ${counts}`);
     }
   }
 
-  async #work(): Promise<void> {
-    for (const [ledger, polls] = [this.#ledger, this.#polls]; ;) {
-      if (polls.error) {
-        this.#stop(polls.error.message);
-        for (const key of ledger.declining.keys()) ledger.endDecline(key, false);
-      }
-      let nextAt = Math.min(this.#enforceDeadlines(), ledger.releaseWithheld(now()));
-      nextAt = Math.min(nextAt, this.#admission.update(this.#told.size > 0));
-      [polls.isDraining, polls.isBusy] = [this.#drainEnds !== undefined, this.#admission.isBusy];
-      const givesUp = polls.error ?? now() >= (this.#reportsEnd ?? Infinity);
-      if (polls.isDraining && (ledger.isEmpty || (givesUp && ledger.running.size === 0))) return;
-      if (now() < this.#lingerEnds) nextAt = Math.min(nextAt, this.#lingerEnds);
-      else if (!polls.error) nextAt = Math.min(nextAt, polls.send());
-      let timer: NodeJS.Timeout | undefined;
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-        timer = setTimeout(resolve, Math.max(1, nextAt - now()));
-      });
+  get #name(): string {
+    return `worker ${this.#identity.workerId}`;
+  }
+
+  /** Returns nothing if the process must be killed. */
+  async #work(): Promise<Finish | undefined> {
+    for (const [machine, live] = [this.#machine, this.#live]; ;) {
+      // Read once, or a deadline that passes meanwhile would be neither due nor awaited.
+      const time = now();
+      const exitAt = this.#calls.size > 0 ? this.#exitBeforeLeaseEnds(time) : Infinity;
+      if (this.#calls.size > 0 && time >= this.#haltEnds) return undefined;
+      if (live.hasNewProgress) machine.onProgress();
+      const roomAt = this.#admission.update(time);
+      machine.tick(time, 0.5 + Math.random() / 2);
+      const { promise: woken, resolve } = Promise.withResolvers<void>();
+      this.#wake = resolve;
+      this.#perform();
+      if (this.#finish) return this.#finish;
+      const haltEnds = this.#calls.size > 0 ? this.#haltEnds : Infinity;
+      const nextAt = Math.min(machine.wakeAt, roomAt, live.progressCheckAt, exitAt, haltEnds);
+      const timer = setTimeout(resolve, Math.max(1, Math.min(nextAt - now(), SLEEP_MS_MAX)));
+      await woken;
       clearTimeout(timer);
     }
   }
 
-  #drain(): void {
-    this.#drainEnds ??= now() + this.settings.drainTimeoutMs;
-    this.#ledger.dropOffers();
-    this.#registering.abort(ABORTED);
+  /** Performs the orders at once, so that a handler learns of a stop before the next event. */
+  #afterEvent(): void {
+    if (this.#machine.phase !== "working") this.#registering.abort(ABORTED);
+    this.#perform();
+    this.#wake();
   }
 
-  /** Drains because the process is to end. Its children may have got the same signal. */
+  #perform(): void {
+    const { orders } = this.#machine;
+    // This includes those that are added meanwhile.
+    for (const order of orders) this.#performOne(order);
+    orders.length = 0;
+  }
+
+  #performOne(order: Order): void {
+    switch (order.type) {
+      case "start":
+        return this.#begin(order.key, order.offer, order.traceparent);
+      case "forget":
+        this.#endUpload(order.key);
+        return this.#live.forget(order.key);
+      case "poll":
+        return this.#request(order.kind, (signal) => this.#poll(order, signal));
+      case "register":
+        return this.#request(order.kind, (signal) => this.#registerAgain(order.kind, signal));
+      case "stop":
+        return this.#tell(this.#running.get(order.key), order.reason);
+      case "decline_result":
+        return this.#running.get(order.key)?.decline?.setResult(order.isStored);
+      case "upload":
+        return this.#request(order.key, (signal) => this.#upload(order.key, signal));
+      case "fail_upload":
+        this.#endUpload(order.key);
+        order.completion.description = order.cause;
+        return this.#live.finish(order.completion);
+      case "warn": {
+        const lacksSubject = ["unreachable", "standby", "too_large"].includes(order.topic);
+        return this.#warn(lacksSubject ? `${this.#name} ${order.message}` : order.message);
+      }
+      case "exit":
+        // At the end of the lease, the kill has come first.
+        return this.#halt(order.why);
+      case "finish":
+        this.#finish = order;
+    }
+  }
+
+  // Requests
+
+  /** An error of `send` ends the worker. */
+  #request(name: string, send: (signal: Signal) => Promise<void>): void {
+    const signal = new Signal();
+    this.#requests.set(name, signal);
+    send(signal).catch((error: Error) => {
+      if (signal.reason) return;
+      this.#onFatal(error);
+      this.#afterEvent();
+    });
+  }
+
+  #onFatal(error: Error): void {
+    this.#error = error;
+    this.#machine.onFatal(now(), error.message);
+  }
+
+  async #poll(poll: Poll, signal: Signal): Promise<void> {
+    const [machine, kind, body] = [this.#machine, poll.kind, this.#live.complete(poll)];
+    // The worker's jobs belong to this cluster, and not to one that replaces it.
+    this.sender.throwIfReplaced(this.#epoch);
+    const response = await this.sender.attempt(pollRequest(this.#identity, body), {
+      signal,
+      responseMs: body.wait_ms + poll.timeoutMs,
+      isLongPoll: body.wait_ms > 0,
+    });
+    signal.throwIfAborted();
+    if (response instanceof Failure) {
+      machine.onFailed(now(), kind, response.message);
+      return this.#afterEvent();
+    }
+    const { status } = response;
+    this.#epoch = response.epoch;
+    if (isSuccess(response)) {
+      machine.onResponse(now(), kind, response.body as PollResponse);
+      this.#stopState.setUsableUntil(machine.lease.usableUntil);
+      // The response to a long poll can come after that to a later report.
+      if (kind === "report") this.#live.acknowledge(body);
+    } else {
+      const error = rejection(status, response.body);
+      const goesOn = machine.onRejected(now(), kind, {
+        status,
+        code: error.code,
+        cause: error.message,
+      });
+      if (!goesOn) this.#error = decodeError(error);
+    }
+    this.#afterEvent();
+  }
+
+  async #registerAgain(kind: PollKind, signal: Signal): Promise<void> {
+    const { workerId } = this.#identity;
+    await register(this.sender, { ...this.#settings, workerId }, signal, this.#warn);
+    this.#machine.onRegistered(now(), kind);
+    this.#afterEvent();
+  }
+
+  async #upload(key: Key, signal: Signal): Promise<void> {
+    const { reference } = this.#machine.ledger.entries.get(key)!;
+    const options = { signal, epoch: this.#epoch };
+    const sent = upload(this.sender, reference, this.#children.get(key)!, options);
+    const cause = await sent.then(() => undefined, messageOf);
+    if (signal.reason) return;
+    if (cause !== undefined) this.#warn(`job ${reference.job} failed: cannot spawn: ${cause}`);
+    this.#endUpload(key);
+    this.#machine.onUploaded(key, cause);
+    this.#afterEvent();
+  }
+
+  #endUpload(key: Key): void {
+    if (!this.#children.delete(key)) return;
+    this.#requests.get(key)?.abort(ABORTED);
+    this.#requests.delete(key);
+  }
+
+  // Handlers
+
+  #begin(key: Key, offer: Offer, traceparent: string | undefined): void {
+    const running = { job: offer.job, attempt: offer.attempt, key, call: ++this.#lastCall };
+    this.#calls.set(running.call, running);
+    this.#running.set(key, running);
+    if (this.#isExiting) return this.#onEnd(running.call, { code: 0 }, "shutdown");
+    this.#admission.noteStart(offer.confirmed === true);
+    this.post(["run", this.#id, running.call, forHandler(offer), traceparent]);
+  }
+
+  #tell(running: Running | undefined, stop: Stop): void {
+    if (!running || running.stop) return;
+    running.stop = stop;
+    running.atRisk = this.#orphans.atRisk();
+    this.#stopState.setStop(running.call, stop);
+    this.post(["stop", this.#id, running.call, stop]);
+  }
+
+  #onDecline(call: number, decline: SharedDecline): void {
+    const running = this.#calls.get(call);
+    if (!running) return decline.setResult(false);
+    running.decline = decline;
+    this.#machine.onDeclined(running.key);
+  }
+
+  #onReturn(call: number, result: Result, cause: Cause | undefined): void {
+    const end = () => {
+      this.#onEnd(call, result, cause);
+      this.#afterEvent();
+    };
+    const atRisk = this.#calls.get(call)?.atRisk;
+    if (atRisk?.size && !this.#isExiting) this.#orphans.end(atRisk, end);
+    else end();
+  }
+
+  #onEnd(call: number, result: Result, cause: Cause | undefined): void {
+    // An exit reports its handlers before they return.
+    const running = this.#calls.get(call);
+    if (!running) return;
+    this.#remove(running);
+    const { key, stop } = running;
+    const interruptedBy = cause === "child" ? undefined : cause;
+    const completion = completionOf(running, result, interruptedBy);
+    if (completion.finished && stop) {
+      const isStale = this.#machine.ledger.running.get(key)!.stops!.includes("stale");
+      const outcome = isStale ? "too late to count" : "and is reported as finished";
+      const why = STOP_REASONS[stop];
+      this.#warn(`job ${running.job} returned without noticing its stop, ${outcome}: ${why}`);
+    }
+    if (completion.children !== undefined) this.#children.set(key, result.spawned!);
+    this.#live.finish(completion);
+    this.#machine.onEnded(now(), key, {
+      completion,
+      resultBytes: variableBytes(completion),
+      isInterrupted: interruptedBy !== undefined,
+      isPermanent: result.isPermanent,
+      suspectsChild: cause === "child",
+    });
+  }
+
+  #remove({ call, key }: Running): void {
+    this.#calls.delete(call);
+    this.#running.delete(key);
+  }
+
+  // The end of the process
+
   #shutDown(): void {
     this.#isShuttingDown = true;
-    this.#drain();
-    for (const key of this.#ledger.withheld.keys()) this.#interrupt(key);
-    this.#ledger.withheld.clear();
-  }
-
-  #stop(why: string): void {
-    this.#drain();
-    if (this.#reportsEnd !== undefined) return;
-    if (this.#calls.size > 0) this.warn(`telling ${this.#calls.size} jobs to stop: ${why}`);
-    this.#reportsEnd = now() + this.settings.graceMs + REPORT_MS;
-    this.#uploadsEnd = Math.min(this.#uploadsEnd, now() + this.settings.graceMs);
-    for (const running of this.#calls.values()) this.#tell(running, "shutdown");
+    this.#machine.onShutDown(now());
   }
 
   #onSignal(): void {
@@ -219,95 +393,35 @@ export class WorkerLoop {
     this.#signalledAt = now();
     if (++this.#signals === 1) {
       const jobs = this.#calls.size;
-      if (jobs > 0) this.warn(`draining; signal again to stop the running jobs (${jobs})`);
+      if (jobs > 0) this.#warn(`draining; signal again to stop the running jobs (${jobs})`);
       this.#shutDown();
     } else if (this.#signals === 2) {
-      this.#stop("a second signal; signal again to exit at once");
-    } else {
-      this.#reportsEnd = this.#uploadsEnd = now();
-      for (const running of this.#told) running.graceEnds = now();
-    }
+      this.#machine.onStop(now(), "a second signal; signal again to exit at once");
+    } else this.#machine.onStop(now(), "a third signal", 0, 0);
   }
 
-  #onExit(): void {
-    this.#isExiting = true;
-    this.#uploadsEnd = Math.min(this.#uploadsEnd, now() + EXIT_UPLOAD_MS);
-    this.#drain();
-    this.#unsettled.settle();
-    if (this.#calls.size > 0) {
-      this.forcedExit.endDescendants(this.#polls.killedBy);
-      // Their pending I/O goes on while the process waits for reports and releases.
-      const kill = () => this.forcedExit.kill(this.#polls.killedBy);
-      setTimeout(kill, Math.max(0, Math.min(this.#polls.killAt - now(), REPORT_MS)));
-      if (now() >= this.#polls.exitAt) this.#polls.error = new FermataError(STOP_REASONS.lease);
-    }
-    if (this.#crash?.culprit) this.#onEnd(...this.#crash.culprit, undefined);
-    // An application may exit from a signal listener of its own.
-    const hasCause = this.#crash || this.#isShuttingDown || this.#killAt !== undefined;
-    for (const running of this.#calls.values()) {
-      if (hasCause || running.stop) {
-        this.#onEnd(running.call, resultAtExit(running), running.stop ?? "shutdown");
-      } else {
-        // Any of them may be the cause. They count as lost, so the cluster runs them again apart.
-        this.#polls.hasCrashed = true;
-        this.#remove(running);
-        this.#ledger.abandon(running);
-      }
-    }
-    this.#ledger.withheld.clear();
-    this.#wake();
+  /** An exit and a kill take time, so they begin before the machine's deadline. */
+  get #leaseDeadlines() {
+    const { exitAt, marginMs } = this.#machine.lease;
+    return { haltAt: exitAt - marginMs, killAt: exitAt - marginMs / 2, killedBy: exitAt };
   }
 
-  #killAndReport(): void {
-    this.#killAt = Infinity;
-    this.#stopUploads();
-    void this.#departure.kill(this.forcedExit, this.settings.requeueInterrupted);
+  /** Returns when its next step is due. */
+  #exitBeforeLeaseEnds(time: number): number {
+    const { haltAt, killAt, killedBy } = this.#leaseDeadlines;
+    if (time < haltAt) return haltAt;
+    const jobs = Array.from(this.#calls.values(), ({ job }) => job).join(", ");
+    this.#halt(`${STOP_REASONS.lease}, and these jobs still run: ${jobs}`);
+    if (time < killAt) return killAt;
+    this.#forcedExit.kill(killedBy);
+    return Infinity;
   }
 
-  /** Returns the next one. */
-  #enforceDeadlines(): number {
-    const { usableUntil, exitAt, killAt, killedBy } = this.#polls;
-    // Read once, or a deadline that passes during this call would be neither due nor awaited.
-    const time = now();
-    const jobs = (calls: Iterable<Running>) => [...calls].map(({ job }) => job).join(", ");
-    if (this.#calls.size > 0 && time >= exitAt) {
-      this.#halt(`${STOP_REASONS.lease}, and these jobs still run: ${jobs(this.#calls.values())}`);
-    }
-    if (this.#calls.size > 0 && time >= killAt) this.forcedExit.kill(killedBy);
-    if (this.#calls.size > 0 && time >= (this.#killAt ?? Infinity)) this.#killAndReport();
-    // No grace applies, because a handler may go on if the lease is renewed after all.
-    if (time >= usableUntil) this.#calls.forEach((running) => this.#notify(running, "lease"));
-    if (time >= (this.#drainEnds ?? Infinity)) this.#stop("the drain timeout has expired");
-    if (time >= this.#uploadsEnd) this.#stopUploads();
-    const overdue = [...this.#told].filter((running) => time >= running.graceEnds!);
-    if (overdue.length > 0) {
-      const why = `these jobs did not stop within the grace period: ${jobs(overdue)}`;
-      if (!this.#failure) this.warn(`${why}; draining`);
-      this.#failure ??= why;
-      this.#drain();
-      // Only the end of the process stops a function, so that waits for the other jobs if they can finish.
-      const isBlocked = this.#admission.blockedMs >= Math.max(this.settings.graceMs, BLOCKED_MS);
-      const areOthersDone =
-        overdue.length === this.#calls.size && this.#ledger.uploading.size === 0;
-      if (isBlocked || areOthersDone) this.#halt(why);
-    }
-    const times = [
-      usableUntil,
-      exitAt,
-      killAt,
-      this.#killAt ?? 0,
-      this.#drainEnds ?? 0,
-      this.#uploadsEnd,
-    ];
-    for (const running of this.#told) times.push(running.graceEnds!);
-    const soonest = (next: number, due: number) => (due > time ? Math.min(next, due) : next);
-    return times.reduce(soonest, time + SLEEP_MS_MAX);
-  }
-
+  /** Asks the application's thread to exit. */
   #halt(why: string): void {
-    if (this.#killAt !== undefined) return;
-    this.#killAt = now() + HALT_MS;
-    this.post(["halt", this.id]);
+    if (this.#haltEnds < Infinity) return;
+    this.#haltEnds = now() + HALT_MS;
+    this.post(["halt", this.#id]);
     try {
       // The logger is on the application's thread, which may be blocked.
       writeSync(2, `fermata: exiting, because ${why}\n`);
@@ -316,172 +430,59 @@ export class WorkerLoop {
     }
   }
 
-  #notify(running: Running, stop: Stop): void {
-    if (running.stop) return;
-    running.stop = stop;
-    running.atRisk = this.#orphans.atRisk();
-    this.#stopState.setStop(running.call, stop);
-    this.post(["stop", this.id, running.call, stop]);
+  #killWithin(ms: number): void {
+    const kill = () => this.#forcedExit.kill(this.#leaseDeadlines.killedBy);
+    setTimeout(kill, Math.max(0, Math.min(this.#leaseDeadlines.killAt - now(), ms)));
   }
 
-  #tell(running: Running, stop: Stop): boolean {
-    const isNew = !this.#told.has(running);
-    running.graceEnds ??= now() + this.settings.graceMs;
-    this.#told.add(running);
-    this.#notify(running, stop);
-    return isNew;
+  #endAtExit({ call, stop, decline }: Running): void {
+    this.#onEnd(call, resultAtExit(stop !== undefined, decline !== undefined), stop ?? "shutdown");
   }
 
-  #apply(response: PollResponse, forgotten: Set<string>): boolean {
-    this.#stopState.setUsableUntil(this.#polls.usableUntil);
-    const traces = new Map(Object.entries(response.traceparents ?? {}));
-    const earlierCall = this.#lastCall;
-    const changes = [
-      ...response.completed.map((result) => this.#onCompleted(result)),
-      ...(response.no_retry ?? []).map((result) => this.#onDeclineResult(result)),
-      ...response.started.map((result) => this.#onConfirmed(result, traces.get(result.job))),
-      ...response.stop.map((order) => !forgotten.has(keyOf(order)) && this.#onStopOrder(order)),
-    ];
-    if (response.drain) this.#drain();
-    for (const offer of response.launches) {
-      if (this.#drainEnds !== undefined) break;
-      if (!this.settings.events.includes(offer.event!)) {
-        // Only a drain returns an offer without a failure or a timeout.
-        this.#failure = `job ${offer.job} is of an event without a handler; check the worker's filter`;
-        this.#drain();
-      } else if (!forgotten.has(keyOf(offer))) this.#onOffer(offer, traces.get(offer.job));
+  #onExit(): void {
+    const [machine, { haltAt, killedBy }] = [this.#machine, this.#leaseDeadlines];
+    this.#isExiting = true;
+    machine.onDrain(now());
+    this.#unsettled.settle();
+    const isLeaseOver = this.#calls.size > 0 && now() >= haltAt;
+    if (this.#calls.size > 0) {
+      this.#forcedExit.endDescendants(killedBy);
+      // Their pending I/O goes on while the process waits for reports and releases.
+      this.#killWithin(REPORT_MS);
     }
-    if (this.#lastCall > earlierCall && this.#ledger.ended.size > 0) {
-      // Short jobs would otherwise split into two groups for good, each with a commit of its own.
-      this.#lingerEnds = now() + LINGER_MS;
-      this.post(["probe", this.id]);
+    if (this.#crash?.culprit) this.#onEnd(...this.#crash.culprit, undefined);
+    // An application may exit from a signal listener of its own.
+    const hasCause = this.#crash || this.#isShuttingDown || this.#haltEnds < Infinity;
+    for (const running of this.#calls.values()) {
+      if (hasCause || running.stop) this.#endAtExit(running);
+      else {
+        this.#remove(running);
+        machine.onAbandoned(now(), running.key);
+      }
     }
-    // The cluster holds a long poll back while it has only the same offers.
-    return changes.includes(true) || response.launches.length > 0;
+    machine.onStop(now(), "the process is exiting", EXIT_UPLOAD_MS);
+    if (isLeaseOver) this.#onFatal(new FermataError(STOP_REASONS.lease));
+    this.#afterEvent();
   }
 
-  #onCompleted({ error, ...result }: AttemptResult): boolean {
-    if (error === "invalid_request") {
-      // The attempt stays listed, or the cluster might offer it as confirmed again.
-      const part = this.#ledger.simplify(keyOf(result));
-      if (!part) return false;
-      this.warn(
-        `the cluster rejected the result of job ${result.job}; reporting it without its ${part}`,
-      );
-    } else if (!error || error === "not_active" || ENDED_CODES.includes(error)) {
-      // A repeated completion is stale if the first one has requeued the job.
-      const hasEnded = error !== "stale_attempt" && ["complete", "aborted"].includes(result.state!);
-      if (hasEnded && this.#ledger.awaitsRequeue(keyOf(result))) this.#noteNotRequeued();
-      this.#ledger.forget(keyOf(result));
-    } else return false;
-    return true;
-  }
-
-  #onOffer(offer: Offer, traceparent: string | undefined): void {
-    if (!offer.confirmed || !this.#ledger.canBegin(offer)) return this.#ledger.addOffer(offer);
-    // It replaces an ordinary offer of the same attempt.
-    this.#ledger.takeOffer(keyOf(offer));
-    this.#admission.onTaken();
-    this.#begin(offer, traceparent);
-  }
-
-  #onConfirmed(result: AttemptResult, traceparent: string | undefined): boolean {
-    const { error, state } = result;
-    if (error && ENDED_CODES.includes(error)) {
-      this.#ledger.forget(keyOf(result));
-      return true;
+  async #killAndReport(): Promise<never> {
+    const [machine, exit, { killedBy }] = [this.#machine, this.#forcedExit, this.#leaseDeadlines];
+    this.#killWithin(REPORT_MS);
+    for (const running of this.#calls.values()) {
+      // An unreported job counts as lost, so one that is over its time limit would overrun again.
+      if (exit.canReportAfterwards || running.stop === "time_limit") this.#endAtExit(running);
     }
-    const offer = !error && state === "active" && this.#ledger.takeOffer(keyOf(result));
-    if (offer) this.#begin(offer, traceparent);
-    return Boolean(offer);
-  }
-
-  #begin(offer: Offer, traceparent: string | undefined): void {
-    const { job, attempt } = offer;
-    const running = { job, attempt, call: ++this.#lastCall };
-    this.#ledger.running.set(job, running);
-    this.#calls.set(running.call, running);
-    if (this.#isExiting) return this.#onEnd(running.call, { code: 0 }, "shutdown");
-    if (this.#reportsEnd !== undefined) this.#tell(running, "shutdown");
-    this.post(["run", this.id, running.call, forHandler(offer), traceparent]);
-  }
-
-  #onStopOrder(order: Reference & { reason: string }): boolean {
-    const stop = order.reason in STOP_REASONS ? (order.reason as Stop) : "cancelled";
-    const isStale = stop === "stale";
-    const running = this.#ledger.runningOf(order);
-    if (running) {
-      running.isStale ||= isStale;
-      return this.#tell(running, stop);
+    const poll = machine.lastPoll(now());
+    this.#perform();
+    const reports = lastReports(this.#identity, this.#live, poll);
+    if (exit.canReportAfterwards) {
+      const leave = leaveRequest(this.#identity, machine.ledger.begun());
+      await exit.killAndReport([...reports, leave], killedBy);
+    } else {
+      // The handlers go on until the cluster has responded. The kill follows any outcome.
+      await sendBriefly(this.sender, reports).catch(() => {});
+      exit.kill(killedBy);
     }
-    // After a time limit the children still start, because the handler has finished.
-    if (!isStale) return stop === "cancelled" && this.#uploads.stop(keyOf(order), stop);
-    // Only the completion's result says whether the job was requeued.
-    if (this.#ledger.awaitsRequeue(keyOf(order))) return false;
-    this.#ledger.forget(keyOf(order));
-    return true;
-  }
-
-  #onDecline(call: number, decline: SharedDecline): void {
-    const running = this.#calls.get(call);
-    if (!running) return decline.setResult(false);
-    running.declinesRetry = true;
-    this.#ledger.declining.set(keyOf(running), [running, decline]);
-    // The blocked handler keeps the event loop from the turn that results wait for.
-    this.#lingerEnds = -Infinity;
-  }
-
-  #onDeclineResult({ error, ...result }: AttemptResult): boolean {
-    const key = keyOf(result);
-    if ((error && !ENDED_CODES.includes(error)) || !this.#ledger.declining.has(key)) return false;
-    if (error) this.#onStopOrder({ ...result, reason: "stale" });
-    return this.#ledger.endDecline(key, !error);
-  }
-
-  #onEnd(call: number, result: Result, cause: Cause | undefined): void {
-    const running = this.#calls.get(call);
-    if (!running) return;
-    this.#remove(running);
-    const interruptedBy = cause === "child" ? undefined : cause;
-    const key = keyOf(running);
-    const completion = completionOf(running, result, interruptedBy);
-    if (completion.finished && running.stop) {
-      const outcome = running.isStale ? "too late to count" : "and is reported as finished";
-      const why = STOP_REASONS[running.stop];
-      this.warn(`job ${running.job} returned without noticing its stop, ${outcome}: ${why}`);
-    }
-    this.#live.finish(completion);
-    this.#ledger.ended.set(key, completion);
-    if (running.isStale) this.#ledger.forget(key);
-    else if (interruptedBy && isOwn(interruptedBy)) this.#interrupt(key);
-    else if (cause === "child" && (!running.stop || isOwn(running.stop))) {
-      if (this.#isShuttingDown) this.#interrupt(key);
-      else this.#ledger.withheld.set(key, now() + CHILD_WINDOW_MS);
-    } else if (result.spawned && hasSucceeded(completion))
-      void this.#uploads.send(completion, result.spawned, this.#polls.epoch);
-  }
-
-  #stopUploads(): void {
-    for (const key of this.#ledger.uploading.keys()) {
-      this.#uploads.stop(key, "shutdown");
-      this.#interrupt(key);
-    }
-  }
-
-  #remove(running: Running): void {
-    this.#calls.delete(running.call);
-    this.#told.delete(running);
-    this.#ledger.running.delete(running.job);
-    this.#ledger.endDecline(keyOf(running), false);
-  }
-
-  #interrupt(key: string): void {
-    if (this.settings.requeueInterrupted) requeue(this.#ledger.ended.get(key)!);
-    else this.#noteNotRequeued();
-  }
-
-  #noteNotRequeued(): void {
-    // What an earlier outage has interrupted says nothing about the drain.
-    if (this.#drainEnds !== undefined) this.#notRequeued++;
+    throw new FermataError("the worker could not kill its process; run it under an init process");
   }
 }
