@@ -1,6 +1,6 @@
 // Follows handlers through a real node, whose binary FERMATA_BIN names.
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { startNode } from "fermata-client/testing";
@@ -57,7 +57,7 @@ class Reader {
  * Runs a handler in a process of its own, where it may block. Its second argument has
  * `released()` and the synchronous `block()`, which both wait for the test's `release()`.
  */
-async function start(t, handler, options = {}) {
+async function start(t, handler, options = {}, wrapper = []) {
   const event = `live${++events}`;
   await api("PUT", `/v1/events/${event}`, {});
   const source = `
@@ -69,7 +69,8 @@ async function start(t, handler, options = {}) {
     };
     const handlers = { ${event}: (job) => (${handler})(job, gate) };
     await new Fermata().worker(handlers, ${JSON.stringify({ maxJobs: 2, ...options })}).run();`;
-  const child = spawn(process.execPath, ["--input-type=module", "-e", source], {
+  const [command, ...args] = [...wrapper, process.execPath, "--input-type=module", "-e", source];
+  const child = spawn(command, args, {
     cwd: import.meta.dirname,
     stdio: ["pipe", "ignore", "ignore"],
   });
@@ -163,6 +164,21 @@ test("last lines before a forced exit arrive", async (t) => {
   assert.equal(await reader.toEnd(), `${expected}\n`);
   assert.equal((await job.wait()).description, expected);
   assert.deepEqual(await exited, [null, "SIGKILL"]);
+});
+
+const CONTAINER = "unshare --map-root-user --pid --mount-proc --kill-child".split(" ");
+const skip = spawnSync(CONTAINER[0], [...CONTAINER.slice(1), "true"]).status !== 0;
+
+test("blocked worker exits as a container's first process", { skip }, async (t) => {
+  const spin = (job) => {
+    job.log(`process ${process.pid}`);
+    for (;;);
+  };
+  const { submit, exited } = await start(t, spin, { graceMs: 100 }, CONTAINER);
+  const { job, reader } = await submit();
+  await reader.until(/^process 1\n/);
+  await job.cancel();
+  assert.deepEqual(await exited, [1, null]);
 });
 
 test("synchronous flood has gaps, and a quiet job beside it has none", async (t) => {

@@ -28,15 +28,22 @@ require("node:stream/consumers").json(process.stdin).then(({ source, connection,
   next();
 });`;
 
+/** A container's first process ignores its own SIGKILL. The inspector interrupts even a blocked thread. */
+function exitFromMainThread(): void {
+  const session = new (process.getBuiltinModule("node:inspector").Session)();
+  session.connectToMainThread();
+  session.post("Runtime.evaluate", { expression: "process.reallyExit(1)" });
+}
+
 export class ForcedExit {
   constructor(
     readonly settings: ProcessSettings,
     private readonly connection: Connection,
   ) {}
 
-  /** In a packaged program, the executable is not an interpreter. */
+  /** In a packaged program, the executable is not an interpreter. A container ends with its first process. */
   get canReportAfterwards(): boolean {
-    return basename(process.execPath).startsWith("node");
+    return process.pid !== 1 && basename(process.execPath).startsWith("node");
   }
 
   /** The search ends at `deadline`, because this process's handlers run on during it. */
@@ -47,7 +54,8 @@ export class ForcedExit {
 
   kill(deadline: number, spared?: number): void {
     this.endDescendants(deadline, spared);
-    process.kill(process.pid, "SIGKILL");
+    if (process.pid === 1) exitFromMainThread();
+    else process.kill(process.pid, "SIGKILL");
   }
 
   async killAndReport(requests: ApiRequest[], deadline: number): Promise<void> {

@@ -15,8 +15,9 @@ const WARN_AFTER_MS = 5000;
 /** A report's response has the same updates, so a worker that gets jobs from it needs no long poll. */
 const QUIET_MS = 5;
 const SLOW_REPORT_MS = 250;
-/** Another node may accept a key that is being replaced. */
-const DENIALS_MAX = 5;
+/** Another node may accept a key that is being replaced, so it is tried this often and for this long. */
+const DENIALS_MIN = 5;
+const DENIED_FOR_MS = 2000;
 
 export type Status = "open" | "busy" | "draining";
 
@@ -63,6 +64,7 @@ export class Polls {
   #failingSince = Infinity;
   #hasWarned = false;
   #denials = 0;
+  #deniedSince = Infinity;
   /** From where the leader has last asked for the output of each followed attempt. */
   readonly #offsets = new Map<Key, number>();
   /** The requests for output that the next poll responds to. If that fails, the leader asks again. */
@@ -154,7 +156,8 @@ export class Polls {
   /** Must follow the offers of the response, whose output it may ask for. */
   onSuccess(time: number, slot: Slot, response: PollResponse, hasChanges: boolean): void {
     let madeProgress = hasChanges || slot.isFirst || this.#failingSince < Infinity;
-    [this.#failingSince, this.#hasWarned, this.#denials] = [Infinity, false, 0];
+    [this.#failingSince, this.#hasWarned] = [Infinity, false];
+    [this.#denials, this.#deniedSince] = [0, Infinity];
     if (slot === this.report) {
       madeProgress ||= slot.hasProgress || slot.status !== this.#reportedStatus;
       this.#reportedStatus = slot.status;
@@ -201,11 +204,15 @@ export class Polls {
     } else if (code === "unknown_server" && time >= renewedAt + workerTimeoutMs) {
       // Only an offline worker expires, so any other was deleted on purpose.
       this.orders.push({ type: "register", kind: slot.kind });
-    } else if ([401, 403].includes(status) && this.#denials + 1 < DENIALS_MAX) {
-      this.#denials++;
+    } else if ([401, 403].includes(status) && this.#mayRetryDenial(time)) {
       this.onFailure(time, slot, cause);
     } else return false;
     return true;
+  }
+
+  #mayRetryDenial(time: number): boolean {
+    this.#deniedSince = Math.min(this.#deniedSince, time);
+    return ++this.#denials < DENIALS_MIN || time < this.#deniedSince + DENIED_FOR_MS;
   }
 
   /** Drops a part of a poll that was too large. Returns its name, if there was one. */

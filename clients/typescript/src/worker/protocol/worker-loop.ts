@@ -483,6 +483,6 @@ export class WorkerLoop {
       await sendBriefly(this.sender, reports).catch(() => {});
       exit.kill(killedBy);
     }
-    throw new FermataError("the worker could not kill its process; run it under an init process");
+    throw new FermataError("the worker's process is exiting");
   }
 }

@@ -31,8 +31,9 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 /// A report's response has the same updates, so a worker that gets jobs from it needs no long poll.
 const QUIET: Duration = Duration::from_millis(5);
 const SLOW_REPORT: Duration = Duration::from_millis(250);
-/// Another node may accept a key that is being replaced.
-const DENIALS_MAX: u32 = 5;
+/// Another node may accept a key that is being replaced, so it is tried this often and for this long.
+const DENIALS_MIN: u32 = 5;
+const DENIED_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Status {
@@ -115,6 +116,7 @@ pub(super) struct Polls {
     failing_since: Option<Time>,
     has_warned: bool,
     denials: u32,
+    denied_since: Option<Time>,
     /// From where the leader has last asked for the output of each followed attempt.
     offsets: BTreeMap<AttemptRef, u64>,
     /// The requests for output that the next poll responds to. If that fails, the leader asks again.
@@ -137,6 +139,7 @@ impl Polls {
             failing_since: None,
             has_warned: false,
             denials: 0,
+            denied_since: None,
             offsets: BTreeMap::new(),
             asked: BTreeSet::new(),
         }
@@ -271,7 +274,7 @@ impl Polls {
     ) {
         let was_failing = self.failing_since.take().is_some();
         let mut made_progress = has_changes || was_failing || self.slot(kind).is_first;
-        (self.has_warned, self.denials) = (false, 0);
+        (self.has_warned, self.denials, self.denied_since) = (false, 0, None);
         if kind == PollKind::Report {
             made_progress |= self.report.has_progress || self.report.status != self.reported_status;
             self.reported_status = self.report.status;
@@ -340,13 +343,18 @@ impl Polls {
         } else if is_unknown && self.lease.is_offline(time) {
             // Only an offline worker expires (S77), so any other was deleted on purpose.
             orders.push(Order::Register(kind));
-        } else if error.is_denial() && self.denials + 1 < DENIALS_MAX {
-            self.denials += 1;
+        } else if error.is_denial() && self.may_retry_denial(time) {
             self.on_failure(time, kind, error, orders);
         } else {
             return false;
         }
         true
+    }
+
+    fn may_retry_denial(&mut self, time: Time) -> bool {
+        self.denials += 1;
+        let since = *self.denied_since.get_or_insert(time);
+        self.denials < DENIALS_MIN || time < since + DENIED_FOR
     }
 
     /// Drops a part of a poll that was too large. Returns its name, if there was one.

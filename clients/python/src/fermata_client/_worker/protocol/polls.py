@@ -21,8 +21,9 @@ WARN_AFTER_S = 5
 # A report's response has the same updates, so a worker that gets jobs from it needs no long poll.
 QUIET_S = 0.005
 SLOW_REPORT_S = 0.25
-# Another node may accept a key that is being replaced.
-DENIALS_MAX = 5
+# Another node may accept a key that is being replaced, so it is tried this often and for this long.
+DENIALS_MIN = 5
+DENIED_FOR_S = 2
 
 Status = Literal["open", "busy", "draining"]
 
@@ -68,7 +69,7 @@ class Polls:
         self._reported_status: Status = "open"
         self._failing_since = math.inf
         self._has_warned = False
-        self._denials = 0
+        self._denials, self._denied_since = 0, math.inf
         self._offsets: dict[Key, int] = {}
         """From where the leader has last asked for the output of each followed attempt."""
         self._asked: set[Key] = set()
@@ -146,7 +147,8 @@ class Polls:
     def on_success(self, time: float, slot: Slot, response: Json, has_changes: bool) -> None:
         """Must follow the offers of the response, whose output it may ask for."""
         made_progress = has_changes or slot.is_first or self._failing_since < math.inf
-        self._failing_since, self._has_warned, self._denials = math.inf, False, 0
+        self._failing_since, self._has_warned = math.inf, False
+        self._denials, self._denied_since = 0, math.inf
         if slot is self.report:
             made_progress |= slot.has_progress or slot.status != self._reported_status
             self._reported_status = slot.status
@@ -185,12 +187,15 @@ class Polls:
         elif code == "unknown_server" and time >= lease.renewed_at + lease.worker_timeout:
             # Only an offline worker expires, so any other was deleted on purpose.
             self._orders.append(Register(slot.kind))
-        elif status in (401, 403) and self._denials + 1 < DENIALS_MAX:
-            self._denials += 1
+        elif status in (401, 403) and self._may_retry_denial(time):
             self.on_failure(time, slot, cause)
         else:
             return False
         return True
+
+    def _may_retry_denial(self, time: float) -> bool:
+        self._denials, self._denied_since = self._denials + 1, min(self._denied_since, time)
+        return self._denials < DENIALS_MIN or time < self._denied_since + DENIED_FOR_S
 
     def _reduce(self, slot: Slot) -> str | None:
         """Drops a part of a poll that was too large. Returns its name, if there was one."""
