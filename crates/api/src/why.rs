@@ -104,7 +104,7 @@ pub struct Explanation {
     /// The pause, event's `max`, rate, backoff, slowdown, lack of a worker or earlier job that holds a queued job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Reason>,
-    /// What a queued job waits for, as one line for a log: the `cause`, or else its closed gates and its position.
+    /// What a queued job waits for, as one line for a log: its closed gates, the `cause` and its position.
     /// Absent in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,

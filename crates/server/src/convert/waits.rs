@@ -17,16 +17,27 @@ pub(crate) fn summary(why: &Explanation) -> Option<String> {
     if why.state != JobState::Queued {
         return None;
     }
-    let mut parts = match &why.cause {
-        Some(cause) => vec![cause.message.clone()],
-        None => Vec::from_iter(why.gates.iter().filter(|it| !it.open).map(closed_gate)),
-    };
+    // A cause names a closed rate, pause or event, but no full pool.
+    let is_unnamed = |gate: &&GateStatus| why.cause.is_none() || is_full_pool(gate);
+    let closed = why.gates.iter().filter(|gate| !gate.open);
+    let mut parts = Vec::from_iter(closed.filter(is_unnamed).map(closed_gate));
+    parts.extend(why.cause.iter().map(|cause| cause.message.clone()));
     let ahead = why.position.filter(|position| *position > 0);
     parts.extend(ahead.map(|count| format!("jobs ahead of it: {count}")));
     if parts.is_empty() {
         return Some("other jobs go first".to_owned());
     }
     Some(parts.join("; "))
+}
+
+fn is_full_pool(gate: &GateStatus) -> bool {
+    let GateDetail::Slot {
+        running, amount, ..
+    } = gate.what
+    else {
+        return false;
+    };
+    gate.event.is_none() && amount.is_some_and(|amount| running >= amount)
 }
 
 fn closed_gate(gate: &GateStatus) -> String {

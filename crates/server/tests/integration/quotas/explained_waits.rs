@@ -24,6 +24,12 @@ async fn summary_names_the_holders_of_the_slots_and_the_position() {
         let why = ok(node.get(&format!("/v1/jobs/{id}/why")).await);
         assert_eq!(why["summary"], summary);
     }
+    ok(node
+        .post("/v1/quotas/q/backoff", json!({"for_s": 600}))
+        .await);
+    let why = ok(node.get("/v1/jobs/b/why").await);
+    let cause = why["cause"]["message"].as_str().expect("a cause");
+    assert_eq!(why["summary"], format!("{full}; {cause}"));
 }
 
 #[tokio::test]
