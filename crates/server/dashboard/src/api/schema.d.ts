@@ -6236,7 +6236,7 @@ export interface components {
             state: components["schemas"]["JobState"];
             step?: components["schemas"]["Step"] | null;
             /**
-             * @description What a queued job waits for, as one line for a log: the `cause`, or else its closed gates and its position.
+             * @description What a queued job waits for, as one line for a log: its closed gates, the `cause` and its position.
              *     Absent in a dry run.
              */
             summary?: string | null;
