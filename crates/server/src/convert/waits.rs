@@ -1,4 +1,4 @@
-//! Says what a job waits for, and what its queue timeout will come to.
+//! Says what a job waits for, and whether it can start before its queue timeout.
 
 use fermata_api::jobs::JobState;
 use fermata_api::watches::WaitCause;
@@ -17,7 +17,7 @@ pub(crate) fn summary(why: &Explanation) -> Option<String> {
     if why.state != JobState::Queued {
         return None;
     }
-    // A cause names a closed rate, pause or event, but no full pool.
+    // The cause already describes a closed rate, a pause or an event's `max`, but never a full pool.
     let is_unnamed = |gate: &&GateStatus| why.cause.is_none() || is_full_pool(gate);
     let closed = why.gates.iter().filter(|gate| !gate.open);
     let mut parts = Vec::from_iter(closed.filter(is_unnamed).map(closed_gate));

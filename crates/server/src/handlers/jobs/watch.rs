@@ -143,7 +143,7 @@ async fn explain_due(
         if due > Instant::now() || reports.is_full() {
             return Some(due);
         }
-        turn.explained(&id, app.wait_cause(&id, visibility), reports);
+        turn.record_explanation(&id, app.wait_cause(&id, visibility), reports);
         tokio::task::yield_now().await;
     }
     Some(Instant::now())

@@ -25,7 +25,7 @@ struct Schedule {
     due: Instant,
     pause: Duration,
     /// The last message that the client got.
-    told: Option<String>,
+    sent_message: Option<String>,
 }
 
 impl Explanations {
@@ -45,7 +45,7 @@ impl Explanations {
         self.due.first().cloned()
     }
 
-    /// Records a check, and returns its result if that is news.
+    /// Records a check, and returns its result if the message has changed.
     pub(super) fn record(
         &mut self,
         id: &str,
@@ -56,19 +56,33 @@ impl Explanations {
         let cause = cause?;
         // A settlement can leave too little at any moment.
         let awaits_settlement = cause.message.is_some() && !cause.times_out;
-        let pause_max = match awaits_settlement {
-            true => Duration::from_millis(SETTLEMENT_DELAY_MS),
-            false => PAUSE_MAX,
+        let pause_max = if awaits_settlement {
+            Duration::from_millis(SETTLEMENT_DELAY_MS)
+        } else {
+            PAUSE_MAX
         };
         let pause = pause_max.min(last.pause * PAUSE_GROWTH);
         self.schedule(id, pause, cause.message.clone(), now);
-        (cause.message != last.told).then_some(cause)
+        (cause.message != last.sent_message).then_some(cause)
     }
 
-    fn schedule(&mut self, id: Arc<str>, pause: Duration, told: Option<String>, now: Instant) {
+    fn schedule(
+        &mut self,
+        id: Arc<str>,
+        pause: Duration,
+        sent_message: Option<String>,
+        now: Instant,
+    ) {
         let due = now + pause;
         self.due.insert((due, Arc::clone(&id)));
-        self.jobs.insert(id, Schedule { due, pause, told });
+        self.jobs.insert(
+            id,
+            Schedule {
+                due,
+                pause,
+                sent_message,
+            },
+        );
     }
 
     fn take(&mut self, id: &str) -> Option<(Arc<str>, Schedule)> {

@@ -226,11 +226,16 @@ impl Turn {
             .filter(|_| watch.turn == self.number)
     }
 
-    /// Adds the result of that check to `reports`, if it is news.
-    pub(crate) fn explained(&self, id: &str, cause: Option<WaitCause>, reports: &mut Reports) {
+    /// Adds the result of that check to `reports`, if its message has changed.
+    pub(crate) fn record_explanation(
+        &self,
+        id: &str,
+        cause: Option<WaitCause>,
+        reports: &mut Reports,
+    ) {
         if let Some(watch) = self.watches.lock().watches.get_mut(&self.name) {
-            let news = watch.explanations.record(id, cause, Instant::now());
-            reports.body.waits.extend(news);
+            let changed = watch.explanations.record(id, cause, Instant::now());
+            reports.body.waits.extend(changed);
         }
     }
 

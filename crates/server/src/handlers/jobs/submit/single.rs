@@ -16,8 +16,8 @@ pub(in crate::handlers) struct SingleSubmission {
     /// Whether the id comes from an idempotency key.
     pub(in crate::handlers) is_derived: bool,
     pub(in crate::handlers) trace: Option<TraceContext>,
-    /// Whether the pool has rejected the cost that was fitted for it.
-    pub(super) was_fitted: bool,
+    /// Whether its cost is being fitted a second time, because the pool has rejected the first.
+    pub(super) is_refit: bool,
 }
 
 /// Where the id of a submission comes from, unless it has its own.
@@ -52,7 +52,7 @@ impl SingleSubmission {
             job,
             is_derived,
             trace,
-            was_fitted: false,
+            is_refit: false,
         })
     }
 }

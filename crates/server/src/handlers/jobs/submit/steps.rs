@@ -1,7 +1,5 @@
 //! The steps of a submission before and after its proposal, for [`Runner`].
 
-use std::mem;
-
 use fermata_api::estimates::Fitted;
 use fermata_pool::attribute::Attribute;
 use fermata_pool::command::Command;
@@ -74,7 +72,7 @@ impl Runner<'_> {
         &mut self,
         mut request: SingleSubmission,
     ) -> Result<NextAction, ApiError> {
-        let may_refit = request.job.has_estimate() && !mem::replace(&mut request.was_fitted, true);
+        let may_refit = request.job.has_estimate() && !request.is_refit;
         let unfitted = may_refit.then(|| Box::new(request.clone()));
         let sender = self.sender(request.trace.take());
         let job = self.authorize_request(self.scoped_job(request)).await?;
@@ -118,8 +116,9 @@ impl Runner<'_> {
             }
             Outcome::Refused(Refusal::Invalid(fault))
                 if fault.field.starts_with("cost")
-                    && let Some(request) = proposed.unfitted =>
+                    && let Some(mut request) = proposed.unfitted =>
             {
+                request.is_refit = true;
                 Ok(NextAction::Prepare(Box::new(Operation::Submit(*request))))
             }
             Outcome::Refused(refusal) => Err(self.rejection(refusal).into()),
