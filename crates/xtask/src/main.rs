@@ -23,6 +23,7 @@ usage: cargo xtask COMMAND
   fix                     Apply rustfmt and clippy's automatic fixes
   tidy [DIRECTORY]        Check imports, layout, sizes, links and test rules
   faults [NAME...]        Check that tests catch the planted faults (all, or by substring)
+  faults --sample         The same for today's sample, as CI does
   faults --list           List the planted faults";
 
 fn main() -> ExitCode {
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
         ["tidy"] => tidy::run(&root()),
         ["tidy", directory] => tidy::run(Path::new(directory)),
         ["faults", "--list"] => faults::list(&root()),
+        ["faults", "--sample"] => faults::run_sample(&root()),
         ["faults", ref filters @ ..] => faults::run(&root(), filters),
         _ => {
             eprintln!("{USAGE}");

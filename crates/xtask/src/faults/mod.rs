@@ -25,7 +25,7 @@ mod client_test;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 use std::{fmt, fs, io};
 
 use self::client_test::{ClientTest, Verdict};
@@ -42,6 +42,8 @@ const BUILD_DIRECTORY: &str = "target";
 /// The baseline optimizes the pool if it runs at least this many of the pool's integration tests.
 /// That build takes minutes, but so does each random test without it.
 const OPTIMIZED_TESTS_MIN: usize = 10;
+/// How many faults CI plants.
+const SAMPLE_SIZE: usize = 2;
 
 /// One known fault.
 struct Fault {
@@ -112,18 +114,12 @@ impl fmt::Display for Test {
 
 /// Runs the faults whose names contain one of `filters`, or all if there is no filter.
 pub(crate) fn run(root: &Path, filters: &[&str]) -> bool {
-    let faults = match read(root) {
-        Ok(faults) => faults,
-        Err(reason) => {
-            eprintln!("{DIRECTORY}: {reason}");
-            return false;
-        }
+    let Some(faults) = read_in_test_order(root) else {
+        return false;
     };
     let is_selected =
         |fault: &&Fault| filters.is_empty() || filters.iter().any(|part| fault.name.contains(part));
-    let mut chosen: Vec<&Fault> = faults.iter().filter(is_selected).collect();
-    // Switching between packages would rebuild the crate that the previous fault patched.
-    chosen.sort_by_cached_key(|fault| fault.test.to_string());
+    let chosen: Vec<&Fault> = faults.iter().filter(is_selected).collect();
     if chosen.is_empty() {
         eprintln!("no fault in {DIRECTORY} matches {}", filters.join(", "));
         return false;
@@ -132,8 +128,35 @@ pub(crate) fn run(root: &Path, filters: &[&str]) -> bool {
         eprintln!("{reason}");
         return false;
     }
+    check_faults(root, &chosen)
+}
+
+/// Runs today's faults. It has no baseline, because CI runs the same tests without a fault.
+pub(crate) fn run_sample(root: &Path) -> bool {
+    let today = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / (24 * 60 * 60);
+    read_in_test_order(root)
+        .is_some_and(|faults| check_faults(root, &sample(&faults, today as usize)))
+}
+
+/// Neighbours share most of their build, and consecutive days cover every fault.
+fn sample<T>(faults: &[T], day: usize) -> Vec<&T> {
+    let mut samples = faults.chunks(SAMPLE_SIZE);
+    let index = day.checked_rem(samples.len()).unwrap_or_default();
+    samples.nth(index).into_iter().flatten().collect()
+}
+
+/// Switching between packages would rebuild the crate that the previous fault patched.
+fn read_in_test_order(root: &Path) -> Option<Vec<Fault>> {
+    let mut faults = read(root)
+        .inspect_err(|reason| eprintln!("{DIRECTORY}: {reason}"))
+        .ok()?;
+    faults.sort_by_cached_key(|fault| fault.test.to_string());
+    Some(faults)
+}
+
+fn check_faults(root: &Path, chosen: &[&Fault]) -> bool {
     let mut missed = 0;
-    for fault in &chosen {
+    for fault in chosen {
         let started = Instant::now();
         let caught = check_fault(root, fault);
         let seconds = started.elapsed().as_secs();
@@ -396,4 +419,17 @@ fn remove_stale(copy: &Path, directory: &Path, names: &[&str]) -> io::Result<()>
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::sample;
+
+    #[test]
+    fn consecutive_days_cover_every_fault() {
+        let faults = [1, 2, 3, 4, 5];
+        let mut seen: Vec<_> = (100..103).flat_map(|day| sample(&faults, day)).collect();
+        seen.sort();
+        assert!(seen.into_iter().eq(&faults));
+    }
 }

@@ -27,6 +27,7 @@ fn targets(group: Group) -> &'static [&'static str] {
         _ if group.has_tests() => &["--tests"],
         Group::Clients => &["--example=check_history"],
         Group::Manual => &["--example=chaos"],
+        Group::Upgrade => &["--example=upgrade"],
         Group::Chaos => &["--example=chaos", "--example=vendor"],
         _ => &[],
     }

@@ -32,11 +32,13 @@ pub(crate) enum Group {
     TypeScript,
     Clients,
     Manual,
+    Upgrade,
+    FaultSample,
     Integrations,
     MacOs,
     Seeds,
     Chaos,
-    Upgrade,
+    Replay,
     Faults,
 }
 
@@ -60,11 +62,13 @@ impl Group {
         Self::TypeScript,
         Self::Clients,
         Self::Manual,
+        Self::Upgrade,
+        Self::FaultSample,
         Self::Integrations,
         Self::MacOs,
         Self::Seeds,
         Self::Chaos,
-        Self::Upgrade,
+        Self::Replay,
         Self::Faults,
     ];
 
@@ -95,6 +99,8 @@ impl Group {
                 "manual",
                 "the manual's examples (python3, npm, redis-server)",
             ),
+            Self::Upgrade => ("upgrade", "a rolling upgrade (git history)"),
+            Self::FaultSample => ("fault-sample", "today's sample of the planted faults"),
             Self::Integrations => (
                 "integrations",
                 "deployment, monitoring, OpenAPI and release checks",
@@ -102,10 +108,7 @@ impl Group {
             Self::MacOs => ("macos", "the binary compiles for macOS (cargo-zigbuild)"),
             Self::Seeds => ("seeds", "570 more simulation seeds"),
             Self::Chaos => ("chaos", "chaos scripts (root, ip, mount, strace, faketime)"),
-            Self::Upgrade => (
-                "upgrade",
-                "replay and upgrade of each release (git history)",
-            ),
+            Self::Replay => ("replay", "random logs on each released pool (git history)"),
             Self::Faults => ("faults", "planted faults (git, strace, Python, Node.js)"),
         }
     }
@@ -136,12 +139,14 @@ impl Group {
             | Self::Python
             | Self::TypeScript
             | Self::Clients
-            | Self::Manual => Tier::Ci,
+            | Self::Manual
+            | Self::Upgrade
+            | Self::FaultSample => Tier::Ci,
             Self::Integrations
             | Self::MacOs
             | Self::Seeds
             | Self::Chaos
-            | Self::Upgrade
+            | Self::Replay
             | Self::Faults => Tier::Full,
         }
     }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::process::{Child, Command, ExitStatus};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::counts::Counts;
@@ -66,18 +67,21 @@ impl Load {
 }
 
 impl Job {
-    pub(super) fn run(&mut self) -> Outcome {
-        self.execute().unwrap_or_else(|error| Outcome {
-            counts: Counts::one(false),
-            output: format!(
-                "cannot run {}: {error}",
-                self.command.get_program().display()
-            ),
-            cpu: Duration::ZERO,
-        })
+    /// `has_foreground` says whether jobs of normal priority are running. They can take all the
+    /// CPU time, so the timeout of a background job counts from the end of the last one.
+    pub(super) fn run(&mut self, has_foreground: &AtomicBool) -> Outcome {
+        self.execute(has_foreground)
+            .unwrap_or_else(|error| Outcome {
+                counts: Counts::one(false),
+                output: format!(
+                    "cannot run {}: {error}",
+                    self.command.get_program().display()
+                ),
+                cpu: Duration::ZERO,
+            })
     }
 
-    fn execute(&mut self) -> io::Result<Outcome> {
+    fn execute(&mut self, has_foreground: &AtomicBool) -> io::Result<Outcome> {
         // A pipe would stay open for as long as any descendant lives.
         let mut log = tempfile::tempfile()?;
         if self.kind != Kind::Streamed {
@@ -90,7 +94,16 @@ impl Job {
             process::set_idle_priority(&mut self.command);
         }
         let child = self.command.spawn()?;
-        let mut ended = wait(&child, self.timeout, process::is_interrupted)?;
+        let mut ended = None;
+        if self.load.is_background() {
+            let has_its_turn = || !has_foreground.load(Ordering::Relaxed);
+            ended = wait(&child, Duration::MAX, || {
+                has_its_turn() || process::is_interrupted()
+            })?;
+        }
+        if ended.is_none() {
+            ended = wait(&child, self.timeout, process::is_interrupted)?;
+        }
         let status = ended.map(|(status, _)| status);
         if ended.is_none() {
             process::signal_group(&child, libc::SIGTERM);
@@ -151,7 +164,7 @@ impl Kind {
 fn wait(
     child: &Child,
     timeout: Duration,
-    is_cancelled: fn() -> bool,
+    is_cancelled: impl Fn() -> bool,
 ) -> io::Result<Option<(ExitStatus, Duration)>> {
     let started = Instant::now();
     loop {
@@ -175,18 +188,33 @@ fn tail(log: &mut File) -> io::Result<String> {
 mod tests {
     use super::*;
 
-    fn run(kind: Kind, script: &str, timeout_s: u64) -> Outcome {
+    fn job(kind: Kind, script: &str, timeout_s: u64) -> Job {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        let mut job = Job {
+        Job {
             name: String::new(),
             group: Group::Tests,
             command,
             kind,
             load: Load::Light,
             timeout: Duration::from_secs(timeout_s),
-        };
-        job.run()
+        }
+    }
+
+    fn run(kind: Kind, script: &str, timeout_s: u64) -> Outcome {
+        job(kind, script, timeout_s).run(&AtomicBool::new(true))
+    }
+
+    #[test]
+    fn a_background_job_times_out_only_after_the_foreground_jobs() {
+        for (has_foreground, script, passes) in
+            [(true, "sleep 0.1", true), (false, "sleep 600", false)]
+        {
+            let mut job = job(Kind::Check, script, 0);
+            job.load = Load::Background;
+            let outcome = job.run(&AtomicBool::new(has_foreground));
+            assert_eq!(outcome.counts, Counts::one(passes), "{script}");
+        }
     }
 
     #[test]

@@ -41,9 +41,11 @@ struct Report {
 }
 
 impl Report {
-    fn record(&mut self, name: &str, started: Instant, counts: Counts) {
+    fn record(&mut self, name: &str, started: Instant, cpu: Option<Duration>, counts: Counts) {
         let status = if counts.failed == 0 { "PASS" } else { "FAIL" };
-        println!("{status} [{:7.2}s] {name}", started.elapsed().as_secs_f64());
+        let cpu = cpu.map_or_default(|cpu| format!(", {:.1}s CPU", cpu.as_secs_f64()));
+        let elapsed = started.elapsed().as_secs_f64();
+        println!("{status} [{elapsed:7.2}s{cpu}] {name}");
         self.counts.passed += counts.passed;
         self.counts.failed += counts.failed;
         if counts.failed > 0 {
@@ -52,9 +54,9 @@ impl Report {
     }
 
     /// There are too many tests to list, so one that passes is named only if it is slow.
-    fn record_test(&mut self, name: &str, started: Instant, counts: Counts) {
+    fn record_test(&mut self, name: &str, started: Instant, cpu: Duration, counts: Counts) {
         if self.lists_tests || counts.failed > 0 || started.elapsed() >= SLOW_TEST_TIME {
-            self.record(name, started, counts);
+            self.record(name, started, Some(cpu), counts);
         } else {
             self.counts.passed += counts.passed;
         }
@@ -71,6 +73,7 @@ pub(crate) fn run(root: &Path, selection: &Selection) -> bool {
         report.record(
             &format!("stopped early: {error}"),
             started,
+            None,
             Counts::one(false),
         );
     }
@@ -101,11 +104,11 @@ fn run_groups(root: &Path, selection: &Selection, report: &mut Report) -> io::Re
     if groups.contains(&Group::Format) {
         let started = Instant::now();
         let status = cargo(root, &["fmt", "--all", "--", "--check"]).status()?;
-        report.record("format", started, Counts::one(status.success()));
+        report.record("format", started, None, Counts::one(status.success()));
     }
     if groups.contains(&Group::Tidy) {
         let started = Instant::now();
-        report.record("tidy", started, Counts::one(tidy::verify(root)));
+        report.record("tidy", started, None, Counts::one(tidy::verify(root)));
     }
     let build = if groups.iter().any(|group| group.needs_build()) {
         Build::run(root, groups)?

@@ -64,7 +64,7 @@ const SEED_RANGES: [(&str, &str); 9] = [
 const CHAOS_SECONDS: &str = "20";
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// At idle priority a test may have to wait for all the others.
+/// The pool's random tests take minutes unless it is optimized.
 const BACKGROUND_TEST_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const GROUP_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// The seeds and the planted faults can each take an hour on two cores.
@@ -82,14 +82,15 @@ pub(super) fn stages(
         // These check timing or run builds of their own, so they get the whole machine.
         if matches!(
             group,
-            Group::MacOs | Group::Chaos | Group::Upgrade | Group::Faults
+            Group::MacOs | Group::Chaos | Group::Replay | Group::Faults
         ) {
             stages.push(jobs);
         } else {
             stages[0].extend(jobs);
         }
     }
-    // The groups' jobs are the longest, so they start first and the single tests fill the gaps.
+    // The longest jobs start first, and the single tests fill the gaps.
+    stages[0].sort_by_key(|job| !matches!(job.group, Group::Clients | Group::Manual));
     stages[0].extend(test_jobs(root, selection, build)?);
     Ok(stages)
 }
@@ -109,7 +110,7 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         Group::Dashboard => return scripts(&["dashboard"]),
         Group::Python => return scripts(&["clients python"]),
         Group::TypeScript => return scripts(&["clients typescript"]),
-        Group::Clients => return scripts(&["clients scenarios"]),
+        Group::Clients => return scripts(&["clients scenarios 1/2", "clients scenarios 2/2"]),
         Group::Manual => return scripts(&["clients manual"]),
         Group::Integrations => {
             return scripts(&["deploy", "monitoring", "openapi", "release"]);
@@ -132,20 +133,34 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
             (command, Kind::Check)
         }
         Group::Seeds => return Ok(seed_jobs(root)),
-        Group::Upgrade => return upgrade_jobs(root, build),
+        Group::Upgrade => {
+            let mut command = environment::for_build_and_test(root.join("scripts/upgrade-test"));
+            command
+                .env("FERMATA_BIN", build.binary("fermata")?)
+                .env("FERMATA_UPGRADE_BIN", build.binary("upgrade")?);
+            (command, Kind::Check)
+        }
+        Group::Replay => {
+            let script = root.join("scripts/replay-test");
+            (environment::for_build_and_test(script), Kind::Streamed)
+        }
         Group::MacOs => {
             let script = root.join("scripts/check-macos");
             (environment::for_build_and_test(script), Kind::Check)
         }
-        Group::Faults => {
+        Group::Faults | Group::FaultSample => {
             let mut command = environment::for_build_and_test(build.binary("fermata-xtask")?);
-            command.arg("faults");
+            command
+                .arg("faults")
+                .args((group == Group::FaultSample).then_some("--sample"));
             (command, Kind::Streamed)
         }
     };
     command.current_dir(root);
     let (load, timeout) = match group {
         Group::Faults => (Load::Exclusive, LONG_GROUP_TIMEOUT),
+        Group::Replay => (Load::Exclusive, GROUP_TIMEOUT),
+        Group::Upgrade | Group::FaultSample => (Load::Busy, GROUP_TIMEOUT),
         Group::Lints | Group::Docs | Group::DocTests => (Load::Cargo, GROUP_TIMEOUT),
         _ => (Load::Background, GROUP_TIMEOUT),
     };
@@ -157,23 +172,6 @@ fn jobs(root: &Path, group: Group, build: &Build) -> io::Result<Vec<Job>> {
         load,
         timeout,
     }])
-}
-
-fn upgrade_jobs(root: &Path, build: &Build) -> io::Result<Vec<Job>> {
-    let binary = build.binary("fermata")?;
-    let job = |name: &str| {
-        let mut command = environment::for_build_and_test(root.join("scripts").join(name));
-        command.current_dir(root).env("FERMATA_BIN", binary);
-        Job {
-            name: name.to_owned(),
-            group: Group::Upgrade,
-            command,
-            kind: Kind::Streamed,
-            load: Load::Exclusive,
-            timeout: GROUP_TIMEOUT,
-        }
-    };
-    Ok(vec![job("replay-test"), job("upgrade-test")])
 }
 
 fn test_jobs(root: &Path, selection: &Selection, build: &Build) -> io::Result<Vec<Job>> {

@@ -3,6 +3,8 @@
 //! Cluster tests mostly wait, but miss their deadlines on an overloaded machine. They share a fixed
 //! number of slots, and background jobs use the CPU time that they leave.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -22,6 +24,7 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
     pending.sort_by_key(|job| job.load);
     let (mut running, total, mut shown_at) = (Vec::new(), pending.len(), Instant::now());
     let (sender, results) = sync_channel(0);
+    let has_foreground = Arc::new(AtomicBool::new(true));
     loop {
         while !process::is_interrupted()
             && let Some(next) = pending
@@ -29,15 +32,19 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
                 .position(|job| fits(job.load, &running, cores))
         {
             let (mut job, sender) = (pending.remove(next), sender.clone());
+            let has_foreground = Arc::clone(&has_foreground);
             running.push(job.load);
             thread::spawn(move || {
                 let started = Instant::now();
-                let result = job.run();
+                let result = job.run(&has_foreground);
                 let _ = sender.send((job, started, result));
             });
         }
         if running.is_empty() {
             break;
+        }
+        if running.iter().all(|load| load.is_background()) {
+            has_foreground.store(false, Ordering::Relaxed);
         }
         let (job, started, outcome) = results.recv().map_err(io::Error::other)?;
         if let Some(index) = running.iter().position(|load| *load == job.load) {
@@ -50,9 +57,9 @@ pub(super) fn run(mut pending: Vec<Job>, report: &mut Report) -> io::Result<()> 
         } = outcome;
         report.times.add(job.group, started.elapsed(), cpu);
         if job.kind == Kind::Test {
-            report.record_test(&job.name, started, counts);
+            report.record_test(&job.name, started, cpu, counts);
         } else {
-            report.record(&job.name, started, counts);
+            report.record(&job.name, started, Some(cpu), counts);
         }
         output.lines().for_each(|line| println!("    {line}"));
         if shown_at.elapsed() >= PROGRESS_INTERVAL {

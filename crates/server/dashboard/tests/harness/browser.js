@@ -13,8 +13,10 @@ const LOOKS = [
 ];
 
 export function launchBrowser() {
-  const executablePath = process.env.PATH.split(delimiter)
-    .flatMap((directory) => ["chromium", "chromium-browser"].map((name) => join(directory, name)))
+  const directories = process.env.PATH.split(delimiter);
+  // The headless shell has the same engine, and needs far less CPU time.
+  const executablePath = ["chromium-headless-shell", "chromium", "chromium-browser"]
+    .flatMap((name) => directories.map((directory) => join(directory, name)))
     .find(existsSync);
   assert(executablePath, "chromium not found on PATH");
   return chromium.launch({ executablePath, args: ["--disable-gpu"] });
