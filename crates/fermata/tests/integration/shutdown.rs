@@ -310,6 +310,33 @@ fn killed_watchdog_is_replaced() {
     });
 }
 
+/// The watchdog may be about to kill the spare process when its worker resumes.
+#[test]
+fn spare_process_is_not_used_after_the_lease_has_expired() {
+    let cluster = Cluster::start();
+    shorten_leases(&cluster);
+    let reapers = cluster.path("reapers");
+    let script = format!("echo $PPID > {}", reapers.display());
+    let worker = cluster.worker("w1", &[], &script);
+    let spare = wait_for("the spare process", || {
+        let newest = worker.newest_child("keep-command");
+        (newest != worker.oldest_child("keep-command")).then_some(newest)
+    });
+    let watchdog = worker.oldest_child("watch-commands");
+    kill("-STOP", &watchdog);
+    worker.signal(Signal::STOP);
+    wait_for("the worker to be offline", || {
+        let worker = &cluster.json(&["server", "list"])["items"][0];
+        (worker["online"] == false).then_some(())
+    });
+    let_time_pass(Duration::from_secs(2));
+    worker.signal(Signal::CONT);
+    assert_worker_recovers(&cluster);
+    kill("-CONT", &watchdog);
+    assert_ne!(wait_for_line(&reapers), spare);
+    wait_for_exit(&spare);
+}
+
 /// Starts a worker and its job `j`. Also returns the command's pid and the file that ends it.
 fn start_blocked_job(cluster: &Cluster) -> (Process, String, PathBuf) {
     let (pids, go) = (cluster.path("pids"), cluster.path("go"));

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::net::unix::pipe::{Receiver, Sender};
 use tokio::process::Child;
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::fork_server::{ForkServer, Forked};
@@ -121,7 +122,8 @@ pub struct Spawner {
 
 #[derive(Debug, Default)]
 struct State {
-    spare: Option<Process>,
+    /// With the time at which it was made.
+    spare: Option<(Process, Instant)>,
     fork_server: Option<ForkServer>,
     /// Consecutive failures.
     fork_failures: usize,
@@ -160,8 +162,11 @@ impl Spawner {
     pub fn take(&self) -> io::Result<Process> {
         let mut state = self.state();
         let spare = state.spare.take();
-        // The spare may have been killed.
-        let spare = spare.and_then(|mut spare| (!spare.reaper.has_ended()).then_some(spare));
+        // An expired deadline dooms the spare too, although the watchdog may not have killed it yet.
+        let spare = spare.and_then(|(mut spare, made_at)| {
+            let is_usable = !spare.reaper.has_ended() && !self.watchdog.has_expired_since(made_at);
+            is_usable.then_some(spare)
+        });
         match spare {
             Some(process) => Ok(process),
             None => self.make(&mut state),
@@ -172,7 +177,8 @@ impl Spawner {
     pub fn prepare(&self) {
         let mut state = self.state();
         if state.spare.is_none() {
-            let process = self.make(&mut state);
+            let made_at = Instant::now();
+            let process = self.make(&mut state).map(|process| (process, made_at));
             state.spare = process
                 .inspect_err(|error| warn!(%error, "cannot create a spare process"))
                 .ok();
