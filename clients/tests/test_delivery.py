@@ -229,7 +229,7 @@ def test_repeated_id_returns_its_job_and_warns_if_that_failed(each: Each, cluste
     def _(case: Case) -> None:
         if case.kind == "processes":
             return
-        event, driver = Event(case), case.driver()
+        event, (driver, relay) = Event(case), case.relayed_driver()
         event.worker()
         cases: dict[str, dict[str, Any]] = {
             "succeeded": {},
@@ -238,7 +238,10 @@ def test_repeated_id_returns_its_job_and_warns_if_that_failed(each: Each, cluste
         }
         for result, options in cases.items():
             submission = {"event": event.id, "id": case.name(), **options}
-            assert "repeated" not in driver.call("submit", **submission)
+            relay.take_requests()
+            first = driver.call("submit", **submission)
+            # The client's own retry, as after a stall of the cluster, sets the mark too.
+            assert "repeated" not in first or relay.routes().count("POST /v1/jobs") > 1
             if result == "cancelled":
                 cluster.api("POST", f"/v1/jobs/{submission['id']}/cancel")
             event.wait_for(submission["id"])
