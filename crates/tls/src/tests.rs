@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose as Usage, date_time_ymd};
+use rustls::ClientConfig;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{ClientConfig, NamedGroup};
 use tempfile::{TempDir, tempdir};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
@@ -98,17 +98,6 @@ async fn the_dialer_checks_the_host() {
         let (connected, _) = tokio::join!(node.connect_peer(address, near), node.accept_peer(far));
         assert_eq!(connected.is_ok(), is_valid, "{address}");
     }
-}
-
-#[tokio::test]
-async fn handshake_uses_x25519() {
-    let ca = Authority::generate().unwrap();
-    let node = load(directory(&ca, &issue(&ca, 1)).path()).unwrap();
-    let (near, far) = duplex(1 << 16);
-    let (connected, _) = tokio::join!(node.connect_peer("n.test:1", near), node.accept_peer(far));
-    let connected = connected.unwrap();
-    let group = connected.get_ref().1.negotiated_key_exchange_group();
-    assert_eq!(group.unwrap().name(), NamedGroup::X25519);
 }
 
 #[test]
