@@ -10,7 +10,7 @@ use crate::model::command::Executor;
 use crate::model::eviction::{Eviction, EvictionCause};
 use crate::model::job::{JobNumber, SpecNumber, State};
 use crate::model::memory::{GRACE_BYTES_MAX, GRACE_S};
-use crate::model::retention::{SWEPT_PER_ENTRY_MAX, Tier};
+use crate::model::retention::{RetentionClass, SWEPT_PER_ENTRY_MAX, Tier};
 use crate::parts::jobs::Jobs;
 use crate::parts::jobs::index::finished::{Ending, Finished};
 use crate::parts::jobs::index::sizes::{Footprint, Sizes};
@@ -108,42 +108,54 @@ impl Jobs {
     pub(super) fn index_finished(&mut self, number: JobNumber, footprint: &Footprint, is_in: bool) {
         if footprint.is_finished {
             let mut index = core::mem::take(&mut self.finished);
-            self.toggle_in(&mut index, number, footprint, is_in);
+            if let Some(job) = self.finished_job(number, footprint) {
+                index.toggle(&job, is_in);
+            }
             self.finished = index;
         }
     }
 
-    fn toggle_in(
-        &self,
-        index: &mut Sources,
-        number: JobNumber,
-        footprint: &Footprint,
-        is_in: bool,
-    ) {
-        if let Some(job) = self.get(number)
-            && let State::Ended(end) = &job.state
-            && !self.is_pinned(number)
-            && let Some(interned) = self.interner.get(job.spec).required()
+    /// Updates the index after a finished job has left the class `from`.
+    pub(super) fn reclassify_finished(&mut self, number: JobNumber, from: RetentionClass) {
+        let mut index = core::mem::take(&mut self.finished);
+        if let Some(footprint) = self.footprint(number).filter(|it| it.is_finished)
+            && let Some(job) = self.finished_job(number, &footprint)
+            && job.class != from
         {
-            // Permits come at a high rate and have no values, so their group is not divided.
-            let is_divided = interned.spec.executor != Executor::Caller;
-            let names = is_divided.then(|| self.source_names(number));
-            let job = FinishedJob {
-                class: self.retention_class(number, job),
-                ending: (end.at, number),
-                group: &interned.group,
-                names: names.as_ref().map_or(&[], |names| names),
-                footprint,
-            };
-            index.toggle(&job, is_in);
+            index.reclassify(&job, from);
         }
+        self.finished = index;
+    }
+
+    /// `None` if the job does not belong in the index.
+    fn finished_job<'a>(
+        &'a self,
+        number: JobNumber,
+        footprint: &'a Footprint,
+    ) -> Option<FinishedJob<'a>> {
+        let job = self.get(number).filter(|_| !self.is_pinned(number))?;
+        let State::Ended(end) = &job.state else {
+            return None;
+        };
+        let interned = self.interner.get(job.spec).required()?;
+        // Permits come at a high rate and have no values, so their group is not divided.
+        let is_divided = interned.spec.executor != Executor::Caller;
+        Some(FinishedJob {
+            class: self.retention_class(number, job),
+            ending: (end.at, number),
+            group: &interned.group,
+            names: is_divided.then(|| self.source_names(number)),
+            footprint,
+        })
     }
 
     pub(super) fn check_finished(&self) -> Result<(), String> {
         let mut index = Sources::default();
         for (number, _) in self.iter().filter(|(it, _)| !self.is_unfinished(*it)) {
-            if let Some(footprint) = self.footprint(number) {
-                self.toggle_in(&mut index, number, &footprint, true);
+            if let Some(footprint) = self.footprint(number)
+                && let Some(job) = self.finished_job(number, &footprint)
+            {
+                index.toggle(&job, true);
             }
         }
         ((index == self.finished).then_some(()))

@@ -95,20 +95,18 @@ impl Jobs {
 
     /// Moves a finished job to the tier that follows from its new count.
     fn set_references(&mut self, number: JobNumber, count: u32) {
-        if self.get(number).is_none() {
+        let Some(job) = self.get(number) else {
             return;
-        }
-        let changes_tier = (count == 0) != (self.references_to(number) == 0);
-        let footprint = changes_tier.then(|| self.footprint(number)).flatten();
-        if let Some(footprint) = &footprint {
-            self.index_finished(number, footprint, false);
-        }
+        };
+        let changes_tier = (count == 0) != (self.references_to(number) == 0)
+            && matches!(job.state, State::Ended(_));
+        let class = changes_tier.then(|| self.retention_class(number, job));
         match count {
             0 => drop(self.tables.kept.remove(&number)),
             _ => self.tables.kept.insert(number, count),
         }
-        if let Some(footprint) = &footprint {
-            self.index_finished(number, footprint, true);
+        if let Some(from) = class {
+            self.reclassify_finished(number, from);
         }
     }
 

@@ -8,6 +8,7 @@ use alloc::sync::Arc;
 use core::cmp::Reverse;
 
 use crate::collections::sorted::{SortedMap, SortedSet};
+use crate::collections::violations::Required;
 use crate::model::eviction::EvictionCause;
 use crate::model::retention::{RetentionClass, RetentionGroup, Tier};
 use crate::parts::jobs::index::finished::{Ending, Finished};
@@ -25,9 +26,16 @@ pub(crate) struct FinishedJob<'a> {
     pub(crate) class: RetentionClass,
     pub(crate) ending: Ending,
     pub(crate) group: &'a RetentionGroup,
-    /// The path from its group down the tree.
-    pub(crate) names: &'a [Name],
+    /// Its event, owner and tenant, if its group is divided.
+    pub(crate) names: Option<[Name; 3]>,
     pub(crate) footprint: &'a Footprint,
+}
+
+impl FinishedJob<'_> {
+    /// The path from its group down the tree.
+    fn path(&self) -> &[Name] {
+        self.names.as_ref().map_or(&[], |names| names)
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -53,8 +61,20 @@ impl Source {
         }
     }
 
+    fn reclassify(&mut self, names: &[Name], job: &FinishedJob<'_>, from: RetentionClass) {
+        self.jobs.toggle(from, job.ending, false);
+        self.jobs.toggle(job.class, job.ending, true);
+        if let Some((name, rest)) = names.split_first()
+            && let Some(part) =
+                (self.parts.as_mut().and_then(|it| it.sources.get_mut(name))).required()
+        {
+            part.reclassify(rest, job, from);
+        }
+    }
+
     fn rank(&self) -> Option<Rank> {
-        Some((self.jobs.len(), Reverse(self.jobs.oldest(&Tier::ALL)?)))
+        let oldest = self.jobs.oldest_by_class().map(|(_, job)| job).min()?;
+        Some((self.jobs.len(), Reverse(oldest)))
     }
 
     fn amount(&self, cause: EvictionCause) -> u64 {
@@ -117,11 +137,24 @@ pub(crate) struct Sources {
 impl Sources {
     pub(crate) fn toggle(&mut self, job: &FinishedJob<'_>, is_in: bool) {
         self.all.toggle(&[], job, is_in);
-        (self.groups).change(job.group, |group| group.toggle(job.names, job, is_in));
-        if let Some(at) = Tier::DAILY.iter().position(|it| *it == job.class.tier) {
+        (self.groups).change(job.group, |group| group.toggle(job.path(), job, is_in));
+        self.toggle_daily(job.class.tier, job.footprint, is_in);
+    }
+
+    /// Moves a job to its current class. No rank depends on that, and each result of an event moves twice.
+    pub(crate) fn reclassify(&mut self, job: &FinishedJob<'_>, from: RetentionClass) {
+        self.all.reclassify(&[], job, from);
+        if let Some(group) = self.groups.sources.get_mut(job.group).required() {
+            group.reclassify(job.path(), job, from);
+        }
+        self.toggle_daily(from.tier, job.footprint, false);
+        self.toggle_daily(job.class.tier, job.footprint, true);
+    }
+
+    fn toggle_daily(&mut self, tier: Tier, footprint: &Footprint, is_in: bool) {
+        if let Some(at) = Tier::DAILY.iter().position(|it| *it == tier) {
             let change = if is_in { Total::add } else { Total::remove };
-            let (own_bytes, shared) = (job.footprint.own_bytes, job.footprint.shared);
-            change(&mut self.daily[at], own_bytes, shared);
+            change(&mut self.daily[at], footprint.own_bytes, footprint.shared);
         }
     }
 
