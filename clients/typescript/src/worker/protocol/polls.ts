@@ -60,6 +60,7 @@ export class Polls {
   hasNewProgress = false;
   #number = 0;
   #longPollAt = -Infinity;
+  #respondedAt = -Infinity;
   #reportedStatus: Status = "open";
   #failingSince = Infinity;
   #hasWarned = false;
@@ -84,6 +85,11 @@ export class Polls {
   noteForgotten(key: Key): void {
     if (this.longPoll.state === "sent") this.longPoll.forgotten.add(key);
     if (this.report.state === "sent") this.report.forgotten.add(key);
+  }
+
+  /** A report follows the probe's response, and would only cut a long poll short. */
+  awaitProbe(): void {
+    this.#longPollAt = Math.max(this.#longPollAt, this.#respondedAt + QUIET_MS);
   }
 
   /** Orders the polls that are due. Returns when the next one is. */
@@ -158,6 +164,7 @@ export class Polls {
     let madeProgress = hasChanges || slot.isFirst || this.#failingSince < Infinity;
     [this.#failingSince, this.#hasWarned] = [Infinity, false];
     [this.#denials, this.#deniedSince] = [0, Infinity];
+    this.#respondedAt = time;
     if (slot === this.report) {
       madeProgress ||= slot.hasProgress || slot.status !== this.#reportedStatus;
       this.#reportedStatus = slot.status;

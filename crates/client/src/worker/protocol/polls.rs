@@ -112,6 +112,7 @@ pub(super) struct Polls {
     requeue: bool,
     number: u64,
     long_poll_at: Time,
+    responded_at: Option<Time>,
     reported_status: Status,
     failing_since: Option<Time>,
     has_warned: bool,
@@ -135,6 +136,7 @@ impl Polls {
             requeue,
             number: 0,
             long_poll_at: Time::ZERO,
+            responded_at: None,
             reported_status: Status::Open,
             failing_since: None,
             has_warned: false,
@@ -157,6 +159,13 @@ impl Polls {
             if slot.is_sent() {
                 slot.forgotten.insert(key.clone());
             }
+        }
+    }
+
+    /// A report follows the probe's response, and would only cut a long poll short.
+    pub(super) fn await_probe(&mut self) {
+        if let Some(responded_at) = self.responded_at {
+            self.long_poll_at = self.long_poll_at.max(responded_at + QUIET);
         }
     }
 
@@ -275,6 +284,7 @@ impl Polls {
         let was_failing = self.failing_since.take().is_some();
         let mut made_progress = has_changes || was_failing || self.slot(kind).is_first;
         (self.has_warned, self.denials, self.denied_since) = (false, 0, None);
+        self.responded_at = Some(time);
         if kind == PollKind::Report {
             made_progress |= self.report.has_progress || self.report.status != self.reported_status;
             self.reported_status = self.report.status;

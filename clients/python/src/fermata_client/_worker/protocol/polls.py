@@ -66,6 +66,7 @@ class Polls:
         self._ledger, self._lease, self._orders, self._requeue = ledger, lease, orders, requeue
         self._number = 0
         self._long_poll_at = -math.inf
+        self._responded_at = -math.inf
         self._reported_status: Status = "open"
         self._failing_since = math.inf
         self._has_warned = False
@@ -82,6 +83,10 @@ class Polls:
         for slot in (self.long_poll, self.report):
             if slot.state == "sent":
                 slot.forgotten.add(key)
+
+    def await_probe(self) -> None:
+        """A report follows the probe's response, and would only cut a long poll short."""
+        self._long_poll_at = max(self._long_poll_at, self._responded_at + QUIET_S)
 
     def send(self, time: float, may_report: bool, next_jobs: float, jitter: float) -> float:
         """Orders the polls that are due. Returns when the next one is."""
@@ -149,6 +154,7 @@ class Polls:
         made_progress = has_changes or slot.is_first or self._failing_since < math.inf
         self._failing_since, self._has_warned = math.inf, False
         self._denials, self._denied_since = 0, math.inf
+        self._responded_at = time
         if slot is self.report:
             made_progress |= slot.has_progress or slot.status != self._reported_status
             self._reported_status = slot.status
