@@ -18,13 +18,13 @@ build_release() {
   local source=$binary.source
   mkdir -p "$source"
   git archive "$commit" | tar -x -C "$source"
-  # With today's dev profile, and with the features of the default members, the release reuses the
+  # With the working tree's dev profile and the default members' features, the release reuses the
   # dependencies that the working tree has built.
   sed -i '/^\[profile.dev.package\]/,/^$/d' "$source/Cargo.toml"
   { echo; sed -n '/^\[profile.dev.package\]/,/^$/p' Cargo.toml; } >> "$source/Cargo.toml"
   local dependencies
   dependencies=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
-  # Cargo keeps the artifacts of a wrapper apart, so it cannot mix the two versions' crates.
+  # A workspace wrapper, even `env`, changes the artifacts' hashes, so the two versions cannot mix.
   (cd "$source" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 RUSTC_WORKSPACE_WRAPPER=env \
     CARGO_BUILD_BUILD_DIR=$dependencies "${CARGO:-cargo}" build \
     --quiet --locked --profile "$profile" --bin fermata --target-dir target)

@@ -122,7 +122,7 @@ pub struct Spawner {
 
 #[derive(Debug, Default)]
 struct State {
-    /// With the time at which it was made.
+    /// The spare process and its creation time.
     spare: Option<(Process, Instant)>,
     fork_server: Option<ForkServer>,
     /// Consecutive failures.
@@ -162,7 +162,7 @@ impl Spawner {
     pub fn take(&self) -> io::Result<Process> {
         let mut state = self.state();
         let spare = state.spare.take();
-        // An expired deadline dooms the spare too, although the watchdog may not have killed it yet.
+        // When the deadline expires, the watchdog kills the spare too, but it may not have done so yet.
         let spare = spare.and_then(|(mut spare, made_at)| {
             let is_usable = !spare.reaper.has_ended() && !self.watchdog.has_expired_since(made_at);
             is_usable.then_some(spare)

@@ -71,7 +71,7 @@ export class Machine {
     const canWait = ledger.ended.size > 0 && ledger.declining.size === 0;
     const lingers = isAwaited && canWait && time < this.#lingerEnds;
     const canBegin = polls.status === "open" && time < this.lease.usableUntil;
-    if (room.isProbing) polls.awaitProbe();
+    if (room.isProbing) polls.postponeLongPoll();
     const pollAt = polls.send(time, !lingers, canBegin ? room.nextJobs : 0, jitter);
     this.wakeAt = Math.min(this.wakeAt, pollAt, lingers ? this.#lingerEnds : Infinity);
   }

@@ -87,8 +87,8 @@ export class Polls {
     if (this.report.state === "sent") this.report.forgotten.add(key);
   }
 
-  /** A report follows the probe's response, and would only cut a long poll short. */
-  awaitProbe(): void {
+  /** Called during a probe of the event loop. The report that follows would end a long poll early. */
+  postponeLongPoll(): void {
     this.#longPollAt = Math.max(this.#longPollAt, this.#respondedAt + QUIET_MS);
   }
 

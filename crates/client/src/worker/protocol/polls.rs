@@ -162,8 +162,8 @@ impl Polls {
         }
     }
 
-    /// A report follows the probe's response, and would only cut a long poll short.
-    pub(super) fn await_probe(&mut self) {
+    /// Called during a probe of the event loop. The report that follows would end a long poll early.
+    pub(super) fn postpone_long_poll(&mut self) {
         if let Some(responded_at) = self.responded_at {
             self.long_poll_at = self.long_poll_at.max(responded_at + QUIET);
         }

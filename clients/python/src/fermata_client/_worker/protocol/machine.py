@@ -137,7 +137,7 @@ class Machine:
             lingers = bool(ledger.ended and is_awaited and not ledger.declining) and time < self._linger_ends
             can_begin = polls.status == "open" and time < self.lease.usable_until
             if room.is_probing:
-                polls.await_probe()
+                polls.postpone_long_poll()
             poll_at = polls.send(time, not lingers, room.next_jobs if can_begin else 0, jitter)
             self.wake_at = min(self.wake_at, poll_at, self._linger_ends if lingers else math.inf)
 

@@ -84,8 +84,8 @@ class Polls:
             if slot.state == "sent":
                 slot.forgotten.add(key)
 
-    def await_probe(self) -> None:
-        """A report follows the probe's response, and would only cut a long poll short."""
+    def postpone_long_poll(self) -> None:
+        """Called during a probe of the event loop. The report that follows would end a long poll early."""
         self._long_poll_at = max(self._long_poll_at, self._responded_at + QUIET_S)
 
     def send(self, time: float, may_report: bool, next_jobs: float, jitter: float) -> float:

@@ -182,7 +182,7 @@ impl Machine {
         let can_begin = polls.status == Status::Open && time < polls.lease.usable_until;
         let next_jobs = if can_begin { self.room.next_jobs } else { 0 };
         if self.room.is_probing {
-            polls.await_probe();
+            polls.postpone_long_poll();
         }
         let poll_at = polls.send(time, !lingers, next_jobs, jitter, ledger, &mut self.orders);
         self.wake_at = self.wake_at.min(poll_at);

@@ -141,7 +141,7 @@ impl Sources {
         self.toggle_daily(job.class.tier, job.footprint, is_in);
     }
 
-    /// Moves a job to its current class. No rank depends on that, and each result of an event moves twice.
+    /// Moves a job to another retention class. This skips the rankings, which do not depend on the class.
     pub(crate) fn reclassify(&mut self, job: &FinishedJob<'_>, from: RetentionClass) {
         self.all.reclassify(&[], job, from);
         if let Some(group) = self.groups.sources.get_mut(job.group).required() {
