@@ -2,7 +2,7 @@
 
 import pytest
 
-from fermata_client._http import wire
+from fermata_client._http import endpoint, wire
 from fermata_client._http.wire import RawResponse, Request, ResponseParser
 
 OK = b"HTTP/1.1 200 OK\r\n"
@@ -108,3 +108,25 @@ def test_request_has_the_prefix_and_a_length() -> None:
 def test_line_break_in_a_header_is_rejected() -> None:
     with pytest.raises(ValueError, match="control character"):
         Request("GET", "http://node", "/", {"traceparent": "a\r\nb: c"}, b"").encode()
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.parametrize("host", ["node-1.Example.com.", "my_node", "10.0.0.80", "[::1]", "[fd00:0::80]"])
+def test_plain_url_is_split_as_httpx2_does(scheme, host):
+    for port in ("", ":80", ":443", ":8080"):
+        for prefix in ("", "/Fermata/eu-1"):
+            url = f"{scheme}://{host}{port}{prefix}"
+            assert endpoint._split(url) == endpoint._normalize(url)
+
+
+@pytest.mark.parametrize(
+    "rest",
+    ["straße.de", "010.0.0.1", "999.0.0.1", "[1:2]", "[fe80::1%25eth0]", "a:080", "a/b/../c", "a/é", "a/b/"],
+)
+def test_other_urls_are_left_to_httpx2(rest):
+    assert endpoint._split(f"http://{rest}") is None
+
+
+def test_international_url_is_encoded():
+    head = Request("GET", "https://straße.de:443/é", "/v1/stats", {}, b"").head()
+    assert head == b"GET /%C3%A9/v1/stats HTTP/1.1\r\nhost: xn--strae-oqa.de"

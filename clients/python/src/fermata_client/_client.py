@@ -10,8 +10,6 @@ import os
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, overload
 
-import httpx2
-
 from ._base import routing
 from ._base.json import Json, present
 from ._base.options import Tenant, boolean, integer
@@ -38,6 +36,7 @@ from ._worker.options import WorkerOptions, checked
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
+    import httpx2
     from typing_extensions import Self, Unpack
 
     from ._vendors.limiter import QuotaChoice

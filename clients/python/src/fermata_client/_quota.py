@@ -9,8 +9,6 @@ import copy
 import math
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-import httpx2
-
 from ._base import options as _options
 from ._base.json import Json, present
 from ._base.options import Options, PermitOptions, TakeOptions, Tenant, TryTakeOptions
@@ -28,6 +26,7 @@ from ._vendors.options import HttpOptions
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping, Sequence
 
+    import httpx2
     from typing_extensions import Unpack
 
     from ._vendors.presets import Preset

@@ -4,11 +4,10 @@ import asyncio
 import ssl
 from typing import cast
 
-import httpx2
-
 from .._base.runtime import loop, now, spawn
 from .._base.trust import Trust
-from .wire import RawResponse, Request, ResponseParser, parse_url
+from .endpoint import Endpoint, endpoint_of
+from .wire import RawResponse, Request, ResponseParser
 
 # Nodes close a connection after 30 idle seconds.
 IDLE_S = 15
@@ -34,7 +33,7 @@ class Connections:
 
     async def exchange(self, request: Request) -> RawResponse:
         """Raises `OSError` if there is no valid response. Cancelling it closes the connection."""
-        connection = self._take_idle(request.node) or await self._connect(parse_url(request.node))
+        connection = self._take_idle(request.node) or await self._connect(endpoint_of(request.node))
         try:
             return await connection.send(request)
         finally:
@@ -53,14 +52,14 @@ class Connections:
             connection.close()
         return None
 
-    async def _connect(self, url: httpx2.URL) -> "_Connection":
-        is_tls, context = url.scheme == "https", self._trust.context
+    async def _connect(self, endpoint: Endpoint) -> "_Connection":
+        context = self._trust.context if endpoint.is_tls else None
         connecting = spawn(
             loop().create_connection(
                 lambda: _Connection(self._open),
-                url.raw_host.decode(),
-                url.port or (443 if is_tls else 80),
-                ssl=context if is_tls else None,
+                endpoint.host,
+                endpoint.port,
+                ssl=context,
                 happy_eyeballs_delay=NEXT_ADDRESS_S,
             )
         )
@@ -75,7 +74,7 @@ class Connections:
             if isinstance(error, ssl.SSLCertVerificationError):
                 self._trust.reread()
                 if self._trust.context is not context:
-                    return await self._connect(url)
+                    return await self._connect(endpoint)
             raise ConnectError(str(error) or type(error).__name__) from error
         return connection
 

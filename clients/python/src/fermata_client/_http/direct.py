@@ -17,7 +17,8 @@ from .._base import green
 from .._base.runtime import now, resolve
 from .._base.trust import Trust
 from .connections import IDLE_S
-from .wire import RawResponse, Request, ResponseParser, parse_url, with_content
+from .endpoint import endpoint_of
+from .wire import RawResponse, Request, ResponseParser, with_content
 
 # How long a caller waits for a response before the loop takes over.
 HANDOVER_S = 0.05
@@ -55,13 +56,12 @@ class Route(NamedTuple):
 
 
 class _Connection:
-    def __init__(self, route: Route, tls: ssl.SSLContext) -> None:
-        url = parse_url(route.request.node)
-        is_tls, host = url.scheme == "https", url.raw_host.decode()
-        self.socket = socket.create_connection((host, url.port or (443 if is_tls else 80)), CONNECT_S)
+    def __init__(self, route: Route, trust: Trust) -> None:
+        endpoint = endpoint_of(route.request.node)
+        self.socket = socket.create_connection((endpoint.host, endpoint.port), CONNECT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if is_tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
+        if endpoint.is_tls:
+            self.socket = trust.context.wrap_socket(self.socket, server_hostname=endpoint.host)
         self.head, self.route, self.used_at = route.request.head(), route, now()
 
     def __del__(self) -> None:
@@ -242,6 +242,6 @@ class Direct:
     def _connect(self, route: Route) -> None:
         # The loop's own requests report a node that cannot be reached.
         with contextlib.suppress(OSError, ValueError):
-            connection = _Connection(route, self._trust.context)
+            connection = _Connection(route, self._trust)
             if self.route == route and not self._idle:
                 self._idle.append(connection)

@@ -9,14 +9,12 @@ import re
 from decimal import Decimal
 from typing import Any, NamedTuple
 
-import httpx2
+from .endpoint import endpoint_of
 
 # It includes interim responses. It also limits the size line of a chunk, and the trailers.
 HEAD_BYTES_MAX = 64 * 1024
 # Several times the report of a full watch, which is a node's largest response.
 BODY_BYTES_MAX = 256 * 1024 * 1024
-
-parse_url = functools.lru_cache(maxsize=128)(httpx2.URL)
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.(\d) ([1-9]\d\d)(?: |\r?$)")
 _HEAD_END = re.compile(rb"\n\r?\n")
@@ -34,8 +32,8 @@ class Request(NamedTuple):
 
     def head(self) -> bytes:
         """The request line and the headers, which `with_content` completes."""
-        host, prefix = _host_and_prefix(self.node)
-        lines = [f"{self.method} {prefix}{self.path} HTTP/1.1", f"host: {host}"]
+        endpoint = endpoint_of(self.node)
+        lines = [f"{self.method} {endpoint.prefix}{self.path} HTTP/1.1", f"host: {endpoint.authority}"]
         lines += map(": ".join, self.headers.items())
         if not all(map(str.isprintable, lines)):
             # It does not show the line, which may have the API key.
@@ -48,12 +46,6 @@ class Request(NamedTuple):
 
 def with_content(head: bytes, content: bytes) -> bytes:
     return b"%b\r\ncontent-length: %d\r\n\r\n%b" % (head, len(content), content)
-
-
-@functools.lru_cache(maxsize=128)
-def _host_and_prefix(node: str) -> tuple[str, str]:
-    url = parse_url(node)
-    return url.netloc.decode(), url.raw_path.decode().rstrip("/")
 
 
 class RawResponse(NamedTuple):
