@@ -87,6 +87,9 @@ class Config:
         self.urls = [complete_url(it.strip(), bool(self.key), bool(ca_cert)) for it in urls]
         if not self.urls:
             raise ValueError("url: expected at least one URL")
+        if any(it.startswith("https:") for it in self.urls):
+            # Otherwise the first connection would load the roots, and block the background loop meanwhile.
+            self.trust.context()
 
         if unavailable_timeout is None:
             unavailable_timeout = parse_duration(variable("DEADLINE_S") or "10", "FERMATA_DEADLINE_S")

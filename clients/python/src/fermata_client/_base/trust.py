@@ -11,15 +11,19 @@ class Trust:
         """Raises `OSError` if the file cannot be loaded."""
         self._file = file
         self._contents = self._read()
-        self.context = ssl.create_default_context(cafile=file) if file else _system_context()
+        self._context = ssl.create_default_context(cafile=file) if file else None
+
+    def context(self) -> ssl.SSLContext:
+        """Loads the system's roots only now, because a client without TLS never needs them."""
+        return self._context or _system_context()
 
     def reread(self) -> None:
-        """Replaces `context` if the file has changed, as it does before the nodes get a new CA."""
+        """Replaces the context if the file has changed, as it does before the nodes get a new CA."""
         # The file may be in the middle of a rotation.
         with contextlib.suppress(OSError):
             contents = self._read()
             if contents and contents != self._contents:
-                self.context, self._contents = ssl.create_default_context(cafile=self._file), contents
+                self._context, self._contents = ssl.create_default_context(cafile=self._file), contents
 
     def _read(self) -> bytes | None:
         # A pipe can be read only once.

@@ -53,7 +53,7 @@ class Connections:
         return None
 
     async def _connect(self, endpoint: Endpoint) -> "_Connection":
-        context = self._trust.context if endpoint.is_tls else None
+        context = self._trust.context() if endpoint.is_tls else None
         connecting = spawn(
             loop().create_connection(
                 lambda: _Connection(self._open),
@@ -73,7 +73,7 @@ class Connections:
         except (OSError, UnicodeError) as error:
             if isinstance(error, ssl.SSLCertVerificationError):
                 self._trust.reread()
-                if self._trust.context is not context:
+                if self._trust.context() is not context:
                     return await self._connect(endpoint)
             raise ConnectError(str(error) or type(error).__name__) from error
         return connection

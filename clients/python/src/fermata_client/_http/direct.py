@@ -61,7 +61,7 @@ class _Connection:
         self.socket = socket.create_connection((endpoint.host, endpoint.port), CONNECT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if endpoint.is_tls:
-            self.socket = trust.context.wrap_socket(self.socket, server_hostname=endpoint.host)
+            self.socket = trust.context().wrap_socket(self.socket, server_hostname=endpoint.host)
         self.head, self.route, self.used_at = route.request.head(), route, now()
 
     def __del__(self) -> None:
