@@ -1,7 +1,10 @@
 """What a program loads."""
 
+import http.server
+import json
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -9,8 +12,56 @@ import pytest
 import fermata_client
 
 SUBMITTER = """
-import http.server, json, sys, threading
+import ssl, sys
 from fermata_client import Fermata
+
+# Loading the system's CA certificates takes as long as a heavy import.
+del ssl.create_default_context
+fermata = Fermata(sys.argv[1])
+
+@fermata.task
+def sync(account: int) -> None: ...
+
+assert fermata.submit("sync").id == sync.submit(1).id == "j"
+print(*sys.modules)
+"""
+
+HEAVY_MODULES = {
+    "email",
+    "fermata_client._quota",
+    "fermata_client.presets",
+    "http",
+    "httpx2",
+    "importlib.metadata",
+    "importlib.resources",
+    "multiprocessing",
+    "pydantic",
+    "typing_extensions",
+    "uuid",
+}
+
+FORK_DURING_IMPORT = """
+import os, signal, sys, threading
+from fermata_client import Fermata
+
+fermata, importing, forking = Fermata("127.0.0.1:0"), threading.Event(), threading.Event()
+
+def pause_import(event, arguments):
+    if event == "import" and arguments[0] == "fermata_client._quotas.permit":
+        importing.set()
+        forking.wait()
+
+sys.addaudithook(pause_import)
+os.register_at_fork(before=forking.set)
+threading.Thread(target=fermata.quota, args=["q"]).start()
+importing.wait()
+if not (child := os.fork()):
+    signal.alarm(20)
+    fermata.quota("q")
+    os._exit(0)
+assert os.waitpid(child, 0)[1] == 0
+"""
+
 
 class Node(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
@@ -21,25 +72,34 @@ class Node(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
 
-node = http.server.HTTPServer(("127.0.0.1", 0), Node)
-threading.Thread(target=node.serve_forever, daemon=True).start()
-fermata = Fermata(f"127.0.0.1:{node.server_port}")
 
-@fermata.task
-def sync(account: int) -> None: ...
-
-assert fermata.submit("sync").id == sync.submit(1).id == "j"
-print(*sys.modules)
-"""
-
-
-def test_submitting_loads_neither_meters_nor_worker():
+def output_of(program: str, *arguments: str) -> str:
     source = Path(fermata_client.__file__).parents[1]
-    output = subprocess.check_output([sys.executable, "-c", SUBMITTER], cwd=source, text=True, timeout=60)
-    lazy = ("fermata_client._vendors.", "fermata_client._worker.", "fermata_client.presets")
-    # The client's methods check their keywords against these.
-    options = {"fermata_client._vendors.options", "fermata_client._worker.options"}
-    assert {name for name in output.split() if name.startswith(lazy)} == options
+    command = [sys.executable, "-W", "ignore", "-c", program, *arguments]
+    result = subprocess.run(command, cwd=source, capture_output=True, text=True, timeout=60)
+    assert (result.returncode, result.stderr) == (0, "")
+    return result.stdout
+
+
+def test_submitting_loads_no_heavy_modules():
+    with http.server.HTTPServer(("127.0.0.1", 0), Node) as node:
+        threading.Thread(target=node.serve_forever, daemon=True).start()
+        try:
+            modules = set(output_of(SUBMITTER, f"127.0.0.1:{node.server_port}").split())
+        finally:
+            node.shutdown()
+    assert not modules & HEAVY_MODULES
+    layers = ("fermata_client._quotas.", "fermata_client._vendors.", "fermata_client._worker.")
+    assert {name for name in modules if name.startswith(layers)} == {
+        "fermata_client._quotas.inherited_tenant",
+        # The client's methods check their keywords against these.
+        "fermata_client._vendors.options",
+        "fermata_client._worker.options",
+    }
+
+
+def test_child_can_use_a_quota_after_a_fork_during_its_import():
+    output_of(FORK_DURING_IMPORT)
 
 
 def test_lazy_exports_behave_like_the_others():

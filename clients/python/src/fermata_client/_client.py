@@ -1,6 +1,6 @@
 """The synchronous and asyncio clients.
 
-Methods import the meters and the worker when they need them, so that other programs start sooner.
+Methods import the quotas, meters and worker when they need them, so that other programs start sooner.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from ._jobs.bulk import BulkSubmission, JobRequest, bodies_of
 from ._jobs.job import AsyncJob, Job
 from ._jobs.running_job import RunningJob, current_job
 from ._jobs.submission import Submission, SubmitOptions
-from ._quota import AsyncQuota, Quota
 from ._tasks import main_module, registry
 from ._tasks.declaration import Declaration
 from ._tasks.options import TaskOptions
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
     import httpx2
     from typing_extensions import Self, Unpack
 
+    from ._quota import AsyncQuota, Quota
     from ._vendors.limiter import QuotaChoice
     from ._vendors.presets import Preset
     from ._worker.worker import AsyncHandler, AsyncWorker, Handler, Worker
@@ -197,6 +197,8 @@ class Fermata(_Client):
 
     def quota(self, name: str, **definition: Unpack[Definition]) -> Quota:
         """Names a quota, without a request. With limits, its first use creates it or lowers it to them."""
+        from ._quota import Quota
+
         self._declare(name, definition)
         return Quota(self._cluster, name)
 
@@ -291,6 +293,8 @@ class AsyncFermata(_Client):
 
     def quota(self, name: str, **definition: Unpack[Definition]) -> AsyncQuota:
         """Names a quota, without a request. With limits, its first use creates it or lowers it to them."""
+        from ._quota import AsyncQuota
+
         self._declare(name, definition)
         return AsyncQuota(self._cluster, name)
 

@@ -18,7 +18,6 @@ from .._base.runtime import log
 from .._base.strict import strict
 from .._context import origin
 from .._context.attempt import Attempt
-from .._quotas.reset_times import http_date
 from .job_task import JobTask
 from .results import JobProgress
 from .spawned import Spawned, encode_child
@@ -232,6 +231,9 @@ def _delay(throttled: float | str) -> float:
     """Rejects None, the value of a missing header, because ignoring it would let the job succeed."""
     seconds = math.nan
     if isinstance(throttled, str):
+        # It loads `email` and the vendors' rules, which a program that only submits does not need.
+        from .._quotas.reset_times import http_date
+
         with contextlib.suppress(ValueError):
             date = http_date(throttled)
             seconds = float(throttled) if date is None else date - time.time()

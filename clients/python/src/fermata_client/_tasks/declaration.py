@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 
 from .._base.json import Json, present
 from .._cluster import Cluster
-from .._quota import AsyncQuota, Quota
 from .options import event_fields, queue_name, retry_classes
 from .signature import Signature
 from .sources import MAIN_NAMES, Source
@@ -41,8 +40,12 @@ class Declaration:
         self.retry_on = retry_classes(options.get("retry_on"))
         self.quotas = cluster.declared
         """Where the limits of its quota are, if the code declares them."""
-        if isinstance(quota := options.get("quota"), Quota | AsyncQuota):
-            self.quotas, quota = quota._cluster.declared, quota.name
+        if not isinstance(quota := options.get("quota"), str | None):
+            # A program that has no `Quota` starts sooner without its module.
+            from .._quota import AsyncQuota, Quota
+
+            if isinstance(quota, Quota | AsyncQuota):
+                self.quotas, quota = quota._cluster.declared, quota.name
         notify = options.get("notify")
         if target := getattr(notify, "_declaration", None):
             notify = target.name

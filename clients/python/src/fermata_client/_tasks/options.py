@@ -10,9 +10,9 @@ from .._base.options import Duration, integer, whole_seconds
 from .._base.rates import parse_rates
 from .._jobs.inline_limits import InlineLimit, encode_limits
 from .._jobs.submission import JobOptions
-from .._quota import AsyncQuota, Quota
 
 if TYPE_CHECKING:
+    from .._quota import AsyncQuota, Quota
     from .task import AsyncTask, Task
 
 
