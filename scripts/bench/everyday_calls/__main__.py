@@ -63,6 +63,8 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
     peers = () if options.no_peers else row.peers
     with ExitStack() as stack:
         builds = {"old": (options.old, released), "new": (options.new, current_clients())}
+        if options.no_old:
+            del builds["old"]
         sides = {
             f"{build}-{nodes}": Side(stack, row.system, Cluster(stack, binary, nodes), clients)
             for nodes in options.nodes
@@ -76,7 +78,7 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
         if not all(cluster.is_led_by_first_node() for cluster in clusters):
             raise Failure("a cluster elected another leader; the machine may be too busy")
     for nodes in options.nodes:
-        old, new = samples[f"old-{nodes}"], samples[f"new-{nodes}"]
+        old, new = samples.get(f"old-{nodes}", []), samples[f"new-{nodes}"]
         print(table.line(row, nodes, old, new, {peer: samples[peer] for peer in peers}), flush=True)
 
 

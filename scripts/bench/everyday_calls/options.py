@@ -85,6 +85,7 @@ def parse() -> argparse.Namespace:
     add("--rounds", type=int, choices=range(1, 41), default=5, metavar="1..40", help="default: 5")
     add("--nodes", type=int, choices=(1, 3), help="measure only this cluster size (default: both)")
     add("--no-peers", action="store_true", help="compare only with OLD")
+    add("--no-old", action="store_true", help="compare only with the peers, and do not run OLD")
     options = parser.parse_intermixed_args()
     options.rows = list(dict.fromkeys(name for names in options.rows for name in names) or ROWS)
     options.nodes = [options.nodes] if options.nodes else [3, 1]

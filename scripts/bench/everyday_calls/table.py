@@ -30,5 +30,6 @@ def line(row: Row, nodes: int, old: list[Sample], new: list[Sample], peers: dict
     ]
     against_peers = [f"{title} {median(samples)}: {ratio(new, samples)}" for title, samples in peers.items()]
     target = row.target if nodes == 3 else ""
-    cells = [row.title, str(nodes), median(old), median(new), ratio(new, old), target]
+    builds = [median(old), median(new), ratio(new, old)] if old else ["", median(new), ""]
+    cells = [row.title, str(nodes), *builds, target]
     return f"| {' | '.join([*cells, '; '.join(against_peers), '; '.join(cpu)])} |"
