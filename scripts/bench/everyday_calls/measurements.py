@@ -1,6 +1,5 @@
 """The measurements. Each is a generator that sets up a side, and then yields a sample for each turn."""
 
-import socket
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -9,9 +8,9 @@ from typing import NamedTuple
 
 import drain
 
-from .processes import TIMEOUT_S, Failure, cpu_seconds
+from .processes import Failure, cpu_seconds
 from .servers import Cluster
-from .sides import JOBS_AT_ONCE, Side, call
+from .sides import Side, call
 
 WARM_UP_ROUNDS = 2
 TURN_S = 0.5
@@ -116,45 +115,6 @@ def large_params(side: Side) -> Iterator[Sample]:
         (report,) = call(callers, params=LARGE_PARAMS, seconds=LARGE_TURN_S)
         side.wait_for_count("finished", before + report["calls"])
         yield Sample(report["calls"] / (time.perf_counter() - began), report["cpu_seconds"] * 1e6 / report["calls"])
-
-
-def backlog(side: Side, params: object) -> Iterator[Sample]:
-    """Jobs a second of one worker.
-
-    Between turns, a barrier job blocks each of the worker's slots, so that the worker stays warm while the queue
-    fills. The next barrier jobs follow the backlog, which has therefore run once all of them have connected.
-    """
-    listener = side.stack.enter_context(socket.create_server(("127.0.0.1", 0)))
-    listener.settimeout(TIMEOUT_S)
-    barrier = {"barrier_port": listener.getsockname()[1]}
-    callers = [] if isinstance(side.server, Cluster) else [side.start_caller("submit")]
-
-    def submit(params: object, jobs: int) -> None:
-        if callers:
-            call(callers, params=params, calls=jobs)
-        else:
-            drain.submit_batches(side.server.url, params, jobs)
-
-    def wait_at_barrier() -> list[socket.socket]:
-        try:
-            return [side.stack.enter_context(listener.accept()[0]) for _ in range(JOBS_AT_ONCE)]
-        except TimeoutError:
-            raise Failure(f"the worker of {side.system} did not run {JOBS_AT_ONCE} jobs at once") from None
-
-    side.start_worker()
-    submit(barrier, JOBS_AT_ONCE)
-    blocked, jobs = wait_at_barrier(), 200
-    while True:
-        submit(params, jobs)
-        submit(barrier, JOBS_AT_ONCE)
-        before, began = side.count("finished"), time.perf_counter()
-        for connection in blocked:
-            connection.close()
-        blocked = wait_at_barrier()
-        per_second = jobs / (time.perf_counter() - began)
-        side.wait_for_count("finished", before + JOBS_AT_ONCE + jobs)
-        yield Sample(per_second)
-        jobs = JOBS_AT_ONCE * max(1, round(per_second * TURN_S / JOBS_AT_ONCE))
 
 
 def by_id(side: Side, command: str) -> Iterator[Sample]:

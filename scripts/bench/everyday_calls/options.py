@@ -31,8 +31,8 @@ Method:
   - After each turn, the server's count of submissions, results or takes must equal the client's.
   - Params have 200 bytes, except in the chains, the children rows and those of 50 KB. The submit rows have
     no worker.
-  - For the empty and 10ms rows, the queue is filled while ten jobs block the worker. The time runs from
-    their release until ten more, at the end of the queue, have started.
+  - A backlog is submitted while jobs of another event block every slot of the workers. The time runs from
+    their release until the server has the last result, which takes about a second.
   - For the 50kb rows, one caller submits in a plain loop while a worker runs the jobs. The time runs until
     the server has the last result. Their turns last 3 s, so that they include snapshots. The clusters have params_bytes_max raised to 64 KiB.
   - A chain is a workflow with "run: cluster", a Celery chain or a BullMQ flow. The caller submits one and
@@ -45,7 +45,8 @@ Peers:
   - Celery has late acknowledgement and no gossip, and stores only the results that a caller waits for.
   - Dramatiq prefetches 100 jobs and polls at least every 10 ms, which is faster than its defaults. It is
     suspended between its turns. It has no row in which a caller waits, because that would time its polling.
-  - Both prefetch the first jobs of a backlog before its time begins, which favours them slightly.
+  - Both prefetch the first jobs of a backlog before its time begins, which favours them slightly. So may a
+    fermata worker that runs ahead.
   - BullMQ keeps its finished jobs, as fermata does. Celery and Dramatiq keep none.
   - limits and rate-limiter-flexible use a fixed window. sorted-set is redis-semaphore's method in redis-py.
 

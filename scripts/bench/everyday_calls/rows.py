@@ -4,9 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
-import drain
-
-from . import measurements
+from . import backlogs, measurements
 from .measurements import Sample
 from .sides import Side
 
@@ -40,8 +38,8 @@ def in_both_languages(
 submit = partial(measurements.calls, workload="submit", counter="submitted")
 take = partial(measurements.calls, workload="take", counter="taken")
 permit = partial(measurements.calls, workload="permit", counter="finished")
-empty = partial(measurements.backlog, params=drain.PARAMS)
-sleeping = partial(measurements.backlog, params={"sleep_ms": 10})
+empty = backlogs.uniform
+sleeping = partial(backlogs.uniform, params={"sleep_ms": 10})
 FAN_OUT = f"{measurements.CHILDREN:,} empty children and a summary"
 GROWTH = f"Node.js: time per child of {measurements.MANY_CHILDREN:,}, relative to {measurements.FEW_CHILDREN:,}"
 

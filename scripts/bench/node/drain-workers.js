@@ -23,6 +23,7 @@ async function handle(params) {
 if (role === 'node') {
   const handlers = {
     [NAME]: (job) => handle(job.params),
+    barrier: (job) => handle(job.params),
     spawn(job) {
       for (let child = 0; child < job.params.children; child++) job.spawn(NAME);
     },

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -40,19 +40,20 @@ def request(url: str, method: str = "GET", body: object = None) -> Any:
 def define_event(url: str, queued_max: int) -> None:
     request(f"{url}/v1/events/{NAME}", "PUT", {"limits": [{"type": "queue", "amount": queued_max}]})
     # The workers have handlers for these too, and warn if they are missing.
-    for event in ("spawn", "summary"):
+    for event in ("barrier", "spawn", "summary"):
         request(f"{url}/v1/events/{event}", "PUT", {})
 
 
-def submit_batches(url: str, params: object, jobs: int) -> None:
-    launch = {"path": "/v1/jobs", "body": {"event": NAME, "params": params}}
-    for sent in range(0, jobs, BATCH_JOBS):
-        request(f"{url}/v1/batch", "POST", {"requests": [launch] * min(BATCH_JOBS, jobs - sent)})
+def submit_batches(url: str, jobs: Sequence[tuple[str, object]]) -> None:
+    """Each job is an event and its params."""
+    for sent in range(0, len(jobs), BATCH_JOBS):
+        bodies = [{"event": event, "params": params} for event, params in jobs[sent : sent + BATCH_JOBS]]
+        request(f"{url}/v1/batch", "POST", {"requests": [{"path": "/v1/jobs", "body": body} for body in bodies]})
 
 
 def fill_fermata(url: str, jobs: int) -> Callable[[], int]:
     define_event(url, jobs)
-    submit_batches(url, PARAMS, jobs)
+    submit_batches(url, [(NAME, PARAMS)] * jobs)
     return lambda: int(request(f"{url}/v1/events/{NAME}?status=true")["queued"])
 
 

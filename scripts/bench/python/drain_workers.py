@@ -60,5 +60,6 @@ else:
     def summary(job: Any) -> None:
         assert len([child.value for child in job.steps["spawn"].children()]) == job.params["children"]
 
-    handlers = {"drain": compute if SYSTEM == "computing" else handle_job, "spawn": spawn, "summary": summary}
+    drain = compute if SYSTEM == "computing" else handle_job
+    handlers = {"drain": drain, "barrier": handle_job, "spawn": spawn, "summary": summary}
     Fermata(URL).worker(handlers, max_jobs=int(sys.argv[1]), processes=SYSTEM != "python").run()
