@@ -73,7 +73,10 @@ def compare(row: Row, options: argparse.Namespace, released: dict[str, str]) -> 
         clusters = [side.cluster for side in sides.values()]
         if peers:
             redis = Redis(stack)
-            sides |= {peer: Side(stack, peer, redis) for peer in peers}
+            sides |= {
+                peer: Side(stack, peer, Redis(stack, replicas=2) if peer == "bullmq-replicated" else redis)
+                for peer in peers
+            }
         samples = take_turns(row, sides, options.rounds)
         if not all(cluster.is_led_by_first_node() for cluster in clusters):
             raise Failure("a cluster elected another leader; the machine may be too busy")

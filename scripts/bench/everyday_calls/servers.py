@@ -5,6 +5,7 @@ import socket
 import subprocess
 import tempfile
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -66,32 +67,51 @@ class Cluster:
         return int(counts[counter])
 
 
+def is_replicating(replica: Any) -> bool:
+    return bool(replica.info("replication")["master_link_status"] == "up")
+
+
 class Redis:
-    def __init__(self, stack: ExitStack) -> None:
+    """The first process is the primary, and gets all requests."""
+
+    def __init__(self, stack: ExitStack, replicas: int = 0) -> None:
+        self.processes: list[Process] = []
+        self._clients: list[Any] = []
+        port = self._start_server(stack)
+        self.url = f"redis://127.0.0.1:{port}"
+        self._client = self._clients[0]
+        for _ in range(replicas):
+            self._start_server(stack, "--replicaof", "127.0.0.1", port)
+        for replica in self._clients[1:]:
+            wait_for(partial(is_replicating, replica), "a replica of Redis")
+
+    def _start_server(self, stack: ExitStack, *options: object) -> int:
         # Imported here, so that --help works before the peers are installed.
         import redis
 
         # Redis cannot choose a port itself.
         with socket.create_server(("127.0.0.1", 0)) as reservation:
             port = reservation.getsockname()[1]
-        self.url = f"redis://127.0.0.1:{port}"
         place = ["--bind", "127.0.0.1", "--port", port, "--dir", data_directory(stack)]
         durable = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-        self.processes = [spawn(stack, "redis-server", *place, *durable, stdout=subprocess.DEVNULL)]
-        self._client: Any = stack.enter_context(redis.Redis.from_url(self.url))
+        # By default, a primary waits 5 s for more replicas before their first synchronization.
+        options += ("--repl-diskless-sync-delay", 0)
+        self.processes.append(spawn(stack, "redis-server", *place, *durable, *options, stdout=subprocess.DEVNULL))
+        self._clients.append(stack.enter_context(redis.Redis("127.0.0.1", port)))
 
         def is_listening() -> bool:
             with socket.socket() as probe:
                 return probe.connect_ex(("127.0.0.1", port)) == 0
 
         wait_for(is_listening, "Redis")
+        return int(port)
 
     def is_rewriting(self) -> bool:
-        return bool(self._client.info("persistence")["aof_rewrite_in_progress"])
+        return any(client.info("persistence")["aof_rewrite_in_progress"] for client in self._clients)
 
     def count(self, system: str, counter: str) -> int:
         if counter == "submitted":
-            return int(self._client.llen(drain.QUEUE_KEYS[system]))
+            return int(self._client.llen(drain.QUEUE_KEYS[system.removesuffix("-replicated")]))
         if system == "bullmq":
             return int(self._client.zcard(f"bull:{drain.NAME}:completed"))
         # The others keep nothing, but run one command for each take, acknowledgement or release.

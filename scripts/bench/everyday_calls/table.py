@@ -8,7 +8,7 @@ from .rows import Row
 HEADER = """\
 | Work | Nodes | 0.8.0 | New | Ratio | Target | Peer, and the ratio to it | Caller's CPU, µs a call |
 |---|---|---|---|---|---|---|---|"""
-PEER_TITLES = {"celery": "Celery", "dramatiq": "Dramatiq", "bullmq": "BullMQ"}
+PEER_TITLES = {"celery": "Celery", "dramatiq": "Dramatiq", "bullmq": "BullMQ", "bullmq-replicated": "replicated BullMQ"}
 
 
 def median(samples: list[Sample]) -> str:

@@ -38,6 +38,35 @@ async function addFlowAndWait(flow) {
   return async (data) => (await flows.add(flow(data))).job.waitUntilFinished(events);
 }
 
+// Each add returns once the primary and a replica have synced it.
+async function addReplicated() {
+  const { Queue } = require('bullmq');
+  const { Redis } = require('ioredis');
+  const connection = new Redis(redisOptions({ url }));
+  const queue = new Queue(NAME, { connection });
+  await queue.waitUntilReady();
+  // BullMQ cannot add a command to its own, so this appends WAITAOF to the write that sends its script.
+  const send = connection.sendCommand.bind(connection);
+  let synced;
+  connection.sendCommand = (command, stream) => {
+    if (!command.name.startsWith('eval')) return send(command, stream);
+    connection.stream.cork();
+    const reply = send(command, stream);
+    // A replica that reads the job and WAITAOF's request for its offset together reports the offset before its
+    // sync, and the next one up to a second later. WAIT delays that request until the replica has the job.
+    connection.call('wait', 1, 0);
+    synced = connection.call('waitaof', 1, 1, 0);
+    connection.stream.uncork();
+    return reply;
+  };
+  return async (data) => {
+    synced = undefined;
+    await queue.add(NAME, data);
+    const [primaries, replicas] = await synced;
+    assert(primaries === 1 && replicas >= 1);
+  };
+}
+
 // Each returns its call.
 const callers = {
   node: {
@@ -78,6 +107,7 @@ const callers = {
         children: Array.from({ length: data.children }, () => ({ name: NAME, queueName: NAME })),
       })),
   },
+  'bullmq-replicated': { submit: addReplicated },
   'rate-limiter-flexible': { take: fromLoad('consume') },
   'redis-semaphore': { permit: fromLoad('semaphore') },
 };
