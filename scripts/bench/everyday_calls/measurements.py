@@ -1,6 +1,7 @@
 """The measurements. Each is a generator that sets up a side, and then yields a sample for each turn."""
 
 import statistics
+import sys
 import time
 from collections.abc import Callable, Iterator
 from itertools import count
@@ -8,8 +9,8 @@ from typing import NamedTuple
 
 import drain
 
-from .processes import Failure, cpu_seconds
-from .servers import Cluster
+from .processes import Failure, cpu_seconds, run
+from .servers import Cluster, data_directory
 from .sides import Side, call
 
 WARM_UP_ROUNDS = 2
@@ -22,6 +23,12 @@ IDS = 1000
 CHILDREN, FEW_CHILDREN, MANY_CHILDREN = 20_000, 2_000, 100_000
 CHILDREN_AT_ONCE = 100
 FAN_OUT_TIMEOUT_S = 600
+PROCESSES_PER_TURN = 3
+SUBMIT_ONCE = {
+    "python": "from fermata_client import Fermata; Fermata({url!r}).submit({event!r}, params={params!r})",
+    "dramatiq": "import dramatiq; from dramatiq.brokers.redis import RedisBroker;"
+    " dramatiq.set_broker(RedisBroker(url={url!r})); dramatiq.actor(print, actor_name={event!r}).send({params!r})",
+}
 
 
 class Sample(NamedTuple):
@@ -46,6 +53,21 @@ def calls(
         side.wait_for_count(counter, before + made * counts_each)
         per_second = sum(report["calls"] / report["seconds"] for report in reports)
         yield Sample(per_second, sum(report["cpu_seconds"] for report in reports) * 1e6 / made)
+
+
+def submit_once(side: Side) -> Iterator[Sample]:
+    """Python processes a second, each of which imports its client, submits one job and exits."""
+    script = SUBMIT_ONCE[side.system].format(url=side.server.url, event=drain.NAME, params=drain.PARAMS)
+    # The warm-up fills this cache, so no side compiles its modules in a measured turn.
+    bytecode = {"PYTHONDONTWRITEBYTECODE": "", "PYTHONPYCACHEPREFIX": str(data_directory(side.stack))}
+    environment = side.environment() | bytecode
+    while True:
+        before, began = side.count("submitted"), time.perf_counter()
+        for _ in range(PROCESSES_PER_TURN):
+            run(sys.executable, "-c", script, env=environment, cwd=drain.HERE)
+        seconds = time.perf_counter() - began
+        side.wait_for_count("submitted", before + PROCESSES_PER_TURN)
+        yield Sample(PROCESSES_PER_TURN / seconds)
 
 
 def submit_and_wait(side: Side) -> Iterator[Sample]:

@@ -1,6 +1,7 @@
 """Starts, observes and ends the benchmark's child processes."""
 
 import os
+import select
 import signal
 import subprocess
 import time
@@ -29,6 +30,18 @@ def spawn(stack: ExitStack, *command: object, **options: Any) -> Process:
     process = stack.enter_context(subprocess.Popen(list(map(str, command)), **arguments))
     stack.callback(signal_group, process, signal.SIGKILL)
     return process
+
+
+def run(*command: object, **options: Any) -> None:
+    """Returns as soon as the process exits. With a timeout, `subprocess.run` polls and can be 50 ms late."""
+    with ExitStack() as stack:
+        process = spawn(stack, *command, **options)
+        exited = os.pidfd_open(process.pid)
+        stack.callback(os.close, exited)
+        if not select.select([exited], [], [], TIMEOUT_S)[0]:
+            raise Failure(f"timed out waiting for {process.args!r}")
+    if process.returncode:
+        raise Failure(f"{process.args!r} exited with {process.returncode}")
 
 
 def signal_group(process: Process, number: signal.Signals) -> None:

@@ -15,7 +15,7 @@ import drain
 from .processes import ENVIRONMENT, TIMEOUT_S, Failure, Process, signal_group, spawn, wait_for
 from .servers import Cluster, Redis
 
-NODE_SYSTEMS = ("node", "bullmq", "rate-limiter-flexible", "redis-semaphore")
+NODE_SYSTEMS = ("node", "bullmq", "bullmq-replicated", "rate-limiter-flexible", "redis-semaphore")
 JOBS_AT_ONCE = 10
 
 
@@ -23,7 +23,7 @@ JOBS_AT_ONCE = 10
 class Side:
     stack: ExitStack
     system: str
-    """`python` or `node` for fermata's clients, or the name of a peer."""
+    """`python` or `node` for fermata's clients, `command` for its worker, or the name of a peer."""
     server: Cluster | Redis
     clients: dict[str, str] = field(default_factory=dict)
     """The variables that choose fermata's clients."""
@@ -34,22 +34,31 @@ class Side:
         assert isinstance(self.server, Cluster)
         return self.server
 
-    def _spawn(self, *command: object, **options: Any) -> Process:
+    def environment(self) -> dict[str, str]:
         environment = ENVIRONMENT | self.clients | {"DRAIN_SYSTEM": self.system, "DRAIN_URL": self.server.url}
         # Celery warns about running as root.
         environment["PYTHONWARNINGS"] = "ignore:::celery.platforms"
         environment["PYTHONPATH"] = self.clients.get("FERMATA_PYTHON_CLIENT", "")
-        return spawn(self.stack, *command, env=environment, cwd=drain.HERE, **options)
+        return environment
+
+    def _spawn(self, *command: object, **options: Any) -> Process:
+        return spawn(self.stack, *command, env=self.environment(), cwd=drain.HERE, **options)
 
     def start_caller(self, workload: str) -> Process:
         program = ("node", "../node/caller.js") if self.system in NODE_SYSTEMS else (sys.executable, "caller.py")
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
         return self._spawn(*program, self.system, workload, self.server.url, **pipes)
 
-    def start_worker(self, jobs_at_once: int = JOBS_AT_ONCE) -> None:
-        worker = self._spawn(*drain.worker_command(self.system, self.server.url, jobs_at_once), stdout=sys.stderr)
+    def start_worker(self, jobs_at_once: int = JOBS_AT_ONCE, **options: object) -> None:
+        """Only the Node.js workers take options."""
+        command = drain.worker_command(self.system, self.server.url, jobs_at_once)
+        worker = self._spawn(*command, *([json.dumps(options)] if options else []), stdout=sys.stderr)
         if self.system == "dramatiq":
             self._polling_worker = worker
+
+    def start_command_worker(self, command: str) -> None:
+        options = ["--url", self.server.url, "--event", drain.NAME, "--max-jobs", JOBS_AT_ONCE, "--log", "warn"]
+        self._spawn(self.cluster.binary, "worker", *options, "--", command, stdout=sys.stderr)
 
     @contextmanager
     def awake(self) -> Iterator[None]:
