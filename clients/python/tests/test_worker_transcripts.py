@@ -111,6 +111,8 @@ def shown_poll(poll, with_timeout):
         started=list(map(id_of, body.get("started", []))),
         completed=list(map(shown_item, body.get("completed", []))),
         no_retry=list(map(id_of, body.get("no_retry", []))),
+        returned=list(map(id_of, body.get("returned", []))),
+        run_ahead=body.get("run_ahead"),
         output=sorted(map(shown_item, body.get("output", [])), key=lambda it: it["id"]),
         progress=poll.must_list_progress,
         draining=body["draining"],

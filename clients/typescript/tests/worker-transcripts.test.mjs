@@ -71,6 +71,7 @@ function shownPoll({ kind, body, mustListProgress, timeoutMs }, withTimeout) {
     started: body.started?.map(idOf),
     completed: body.completed?.map(shownItem),
     no_retry: body.no_retry?.map(idOf),
+    returned: body.returned?.map(idOf),
     output: body.output?.map(shownItem).sort((a, b) => (a.id < b.id ? -1 : 1)),
     progress: mustListProgress,
     timeout_ms: withTimeout && Math.round(timeoutMs),

@@ -16,6 +16,8 @@
 //!   nothing.
 //! - The worker repeats `started` and `completed` reports until they have a result. The leader drops or
 //!   shortens a completion's invalid details, and warns in its result.
+//! - A worker with `run_ahead` may get offers with `ahead`, more than it has places for. It begins each once it has a
+//!   free place, and otherwise lists it under `returned`.
 //! - A worker that is shutting down sets `draining` in every poll and gets no more offers. `drain`
 //!   in a response asks it to do so. Once it holds nothing, it sends `POST /v1/servers/{id}/leave`,
 //!   so that the cluster need not wait for its lease to expire.
@@ -199,6 +201,18 @@ pub struct WorkerPoll {
     /// without `number`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub busy: bool,
+    /// The worker can hold further jobs, if those in `completed` were short. It may then get offers with `ahead`, in this
+    /// response and later ones (S253). Ignored in a poll without `number`, and with `draining` or `busy`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_ahead: bool,
+    /// Attempts that came with `ahead`, and that the worker will never begin. It repeats them, here and in `holds`, until
+    /// `stop` says that they are stale.
+    #[serde(
+        default,
+        skip_serializing_if = "Vec::is_empty",
+        deserialize_with = "bounds::list::<_, _, POLL_ENTRIES_MAX>"
+    )]
+    pub returned: Vec<AttemptRef>,
     /// The answers to `follow`, and the last output of each completed attempt that was ever followed.
     #[serde(
         default,
@@ -309,6 +323,9 @@ pub struct CompletedAttempt {
     /// without `number`, and with `draining` or `busy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub take_next: bool,
+    /// For how long the attempt took a place on the worker, in microseconds. `run_ahead` needs it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_us: Option<u64>,
     /// The handler returned normally without having noticed a stop. With code 0, the job then succeeds even if it
     /// was told to stop (S249). Ignored until the cluster's upgrade is complete.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -365,13 +382,17 @@ pub struct PollResponse {
     pub lease_ms: u64,
     /// Milliseconds without a poll after which the worker is offline.
     pub server_timeout_ms: u64,
+    /// How many jobs the worker may run at once. Absent unless it may ask for `run_ahead`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub places: Option<u32>,
     /// Asks the worker to stop accepting jobs, finish the running ones and leave.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drain: bool,
     /// The previous worker with this ID is still draining. This one gets jobs once that has left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// Attempts that the worker does not hold, and that are `starting` or were confirmed in advance.
+    /// Attempts that the worker does not hold, and that are `starting` or were confirmed in advance, in the order of
+    /// their starts.
     #[serde(default)]
     pub launches: Vec<JobOffer>,
     /// Attempts whose output someone reads. The next poll answers in `output`. A worker may ignore this.
@@ -426,11 +447,15 @@ pub struct JobOffer {
     /// Whether it is a step that comes after others, whose results `GET /v1/jobs/{id}/steps` has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_earlier_steps: bool,
-    /// The attempt is active after a completion with `take_next`, and needs no confirmation. It is offered until a poll
+    /// The attempt is active after `take_next` or `run_ahead`, and needs no confirmation. It is offered until a poll
     /// lists it, so the worker must not begin it twice, and must list it until its completion has a result. A worker that
     /// has begun to drain must ignore it (S238).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirmed: bool,
+    /// The worker may begin it only while it has fewer other jobs than `places`, apart from those that wait in this way. It
+    /// must return it after 250 ms, at a stop order, and at once without `confirmed` (S253).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ahead: bool,
     /// Code that is newer than this worker's may have submitted the job. The worker should then report it as `unsupported`,
     /// instead of ignoring a part of its params (S252).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

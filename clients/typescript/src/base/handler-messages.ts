@@ -30,8 +30,10 @@ export interface Offer {
   scheduled_at_local?: string;
   first_run?: string;
   has_earlier_steps?: boolean;
-  /** A completion with `take_next` has confirmed it. */
+  /** It needs no confirmation. */
   confirmed?: boolean;
+  /** It must wait for a free place. */
+  ahead?: boolean;
 }
 
 /** Cloning the other fields of an offer would cost as much again. */

@@ -380,6 +380,7 @@ impl ClusterState {
             Command::DrainWorker { worker: worker_id } => self.drain_worker(worker_id, context),
             Command::WorkerBusy { holder, is_busy } => self.worker_busy(holder, *is_busy, context),
             Command::RequeueIfLost(holder) => self.requeue_if_lost(holder),
+            Command::RunAhead(request) => self.run_ahead(request, context),
             Command::WorkerDraining(holder) => self.worker_draining(holder, attributes, context),
             // The takeover ran before the commands, and Raft applies membership changes.
             Command::Takeover | Command::MembersChanged(_) => Ok(Outcome::Done),

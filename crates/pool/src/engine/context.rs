@@ -2,6 +2,7 @@
 
 use crate::collections::violations::Required;
 use crate::engine::ClusterState;
+use crate::engine::jobs::ExtraPlace;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{JobNumber, WorkerNumber};
 use crate::model::outcome::{Move, Outcome, RateCheck};
@@ -36,6 +37,7 @@ pub(crate) struct ApplyContext {
     pub(crate) checks: Vec<(RateCheck, Option<TraceContext>)>,
     /// The spec of the job that the current command created last. All submissions of a batch have the same.
     pub(crate) spec: Option<Arc<InternedSpec>>,
+    pub(crate) extra_place: Option<ExtraPlace>,
 }
 
 impl ApplyContext {
@@ -50,6 +52,7 @@ impl ApplyContext {
             moves: Vec::with_capacity(commands),
             checks: Vec::new(),
             spec: None,
+            extra_place: None,
         }
     }
 

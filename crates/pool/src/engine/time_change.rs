@@ -201,6 +201,7 @@ impl ClusterState {
             | Row::Backoff(_, at)
             | Row::DormantUntil(_, at)
             | Row::WorkerWait(_, at)
+            | Row::ReadyWorker(_, at)
             | Row::ScarceRates(_, at) => rewind.shift([at]),
             Row::SplitOverride(_, split) => {
                 let split = split.to_mut();

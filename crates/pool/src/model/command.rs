@@ -426,7 +426,7 @@ pub enum Command {
         /// Whether it is busy.
         is_busy: bool,
     },
-    /// A worker drains without an attempt that was confirmed in advance (S238). Since format 8.
+    /// A worker will not begin an attempt that was confirmed in advance (S238, S253). Since format 8.
     AttemptUnreceived {
         /// The job id.
         job: Box<str>,
@@ -450,6 +450,20 @@ pub enum Command {
     CancelChild(ChildId),
     /// Records a version of a task (S251). Since format 9.
     DeclareTask(Box<TaskDeclaration>),
+    /// Lets a worker that has just finished short jobs hold further ones (S253). Since format 9.
+    RunAhead(RunAhead),
+}
+
+/// For how long a worker may hold a job before it begins it, in microseconds (S253).
+pub const HOLD_US: i64 = 250_000;
+
+/// The jobs that a worker may hold beyond its places (S253).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunAhead {
+    /// The worker.
+    pub holder: Holder,
+    /// Sorted by event. It gets a job of one while it has fewer than this many beyond its places.
+    pub events: Arc<[(Arc<str>, u32)]>,
 }
 
 /// A change of membership or leadership.

@@ -162,15 +162,25 @@ impl Job {
         lines.any(|it| it.note.is_confirmation() || it.note == Note::LinesLeftOut)
     }
 
-    /// Whether the job is active without a confirmation from its worker, which may not know of it (S238).
+    /// Whether the job is active without a confirmation from its worker, which may not know of it (S238, S253).
     #[must_use]
     pub fn is_confirmed_in_advance(&self) -> bool {
-        self.attempt == 1
-            && matches!(self.state, State::Active(_))
-            && self
-                .meta
-                .iter()
-                .any(|it| it.note == Note::ConfirmedInAdvance)
+        matches!(
+            self.confirmation(),
+            Some(Note::ConfirmedInAdvance | Note::HeldAhead { .. })
+        )
+    }
+
+    /// Whether the job is active on a worker that may have begun it, or may still hold it (S253).
+    #[must_use]
+    pub fn is_held_ahead(&self) -> bool {
+        matches!(self.confirmation(), Some(Note::HeldAhead { .. }))
+    }
+
+    /// How the attempt of an active job was confirmed.
+    fn confirmation(&self) -> Option<&Note> {
+        let mut notes = self.meta.iter().rev().map(|line| &line.note);
+        matches!(self.state, State::Active(_)).then(|| notes.find(|it| it.is_confirmation()))?
     }
 
     /// The meta log without the lines that a user can cause between two steps of the job.
@@ -476,12 +486,20 @@ pub enum Note {
     StepRunsOnce,
     /// Why a worker's code cannot run the job, in at most [`FAILURE_BYTES_MAX`] (S252). Since format 9.
     Unsupported(Box<str>),
+    /// The attempt was confirmed for a worker that begins it once it has a free place (S253). Since format 9.
+    HeldAhead {
+        /// The attempt number.
+        attempt: u32,
+    },
 }
 
 impl Note {
     /// Whether an attempt became active here.
     pub(crate) fn is_confirmation(&self) -> bool {
-        matches!(self, Note::Confirmed { .. } | Note::ConfirmedInAdvance)
+        matches!(
+            self,
+            Note::Confirmed { .. } | Note::ConfirmedInAdvance | Note::HeldAhead { .. }
+        )
     }
 }
 
@@ -568,6 +586,8 @@ pub enum RequeueCause {
     WorkerLost,
     /// The worker's code cannot run the job (S252). Since format 9.
     Unsupported,
+    /// The worker held the attempt ahead, and did not begin it (S253). Since format 9.
+    NotBegun,
 }
 
 /// A limit mismatch between two jobs in a pool (S35).

@@ -72,7 +72,9 @@ impl From<RequeueCause> for RefundCause {
             RequeueCause::StartTimeout => Self::StartTimeout,
             RequeueCause::WorkerOffline => Self::WorkerOffline,
             RequeueCause::WorkerDraining => Self::WorkerDraining,
-            RequeueCause::WorkerBusy | RequeueCause::Unsupported => Self::WorkerBusy,
+            RequeueCause::WorkerBusy | RequeueCause::Unsupported | RequeueCause::NotBegun => {
+                Self::WorkerBusy
+            }
             RequeueCause::Throttled | RequeueCause::Interrupted | RequeueCause::WorkerLost => {
                 Self::Ended
             }

@@ -53,6 +53,9 @@ pub struct Worker {
     /// Whether it cannot begin jobs for now (S232). A row of its own stores this.
     #[serde(skip)]
     pub is_busy: bool,
+    /// Whether it has room for one job even while it is full (S253). That never outlasts a command.
+    #[serde(skip)]
+    pub has_extra_place: bool,
 }
 
 impl Worker {
@@ -64,7 +67,7 @@ impl Worker {
         }
         match self.definition.max_jobs {
             None => u32::MAX,
-            Some(max_jobs) => max_jobs.saturating_sub(self.used),
+            Some(max_jobs) => (max_jobs.saturating_sub(self.used)).max(self.has_extra_place.into()),
         }
     }
 

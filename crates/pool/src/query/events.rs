@@ -1,10 +1,12 @@
 //! The gate, the results and the dedicated workers of events (S182, S184, S185).
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 
 use crate::engine::ClusterState;
 use crate::model::definitions::Event;
 use crate::model::event_results::{EventResults, ResultJobs};
+use crate::model::format::RUN_AHEAD;
 use crate::model::job::{JobNumber, State};
 use crate::model::time::Instant;
 use crate::model::worker::{EventFilters, is_targeted, wildcards_of};
@@ -91,6 +93,31 @@ impl ClusterState {
     pub fn requeues_if_lost(&self, worker: &str) -> bool {
         let number = self.fleet.capacity().number(worker);
         number.is_some_and(|number| self.fleet.requeues_if_lost(number))
+    }
+
+    /// Whether any job of an event is queued.
+    #[must_use]
+    pub fn has_backlog(&self, event: &Arc<str>) -> bool {
+        self.waiters.queued_of_event(event, None) > 0
+    }
+
+    /// How many jobs a worker may run at once, if it may hold further ones (S253).
+    #[must_use]
+    pub fn places_to_run_ahead(&self, worker: &str) -> Option<u32> {
+        let number = self.fleet.capacity().number(worker)?;
+        let may_hold = self.format() >= RUN_AHEAD && self.fleet.requeues_if_lost(number);
+        let places = self.fleet.get(number)?.definition.max_jobs;
+        places.filter(|_| may_hold)
+    }
+
+    /// The event of an attempt that is active on this worker, if such a job may be held (S253).
+    #[must_use]
+    pub fn event_to_run_ahead(&self, worker: &str, job: &str, attempt: u32) -> Option<Arc<str>> {
+        let number = self.jobs.number_of_job(job)?;
+        let job = self.jobs.get(number).filter(|it| it.attempt == attempt)?;
+        let is_own = *self.fleet.get(job.current()?.worker?)?.definition.id == *worker;
+        let counts = is_own && (job.is_held_ahead() || self.may_be_held(number));
+        self.jobs.interned(job).event.clone().filter(|_| counts)
     }
 
     /// Whether an attempt has declined a retry (S188). `None` unless it is active on this worker.

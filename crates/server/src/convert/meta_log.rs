@@ -55,6 +55,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
                 RequeueCause::WorkerBusy => "its worker is busy",
                 RequeueCause::WorkerLost => "its worker was lost",
                 RequeueCause::Unsupported => "its worker's code cannot run it",
+                RequeueCause::NotBegun => "its worker held it, and did not begin it",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -112,6 +113,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
             format!("replaced by job {job}")
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
+        Note::HeldAhead { attempt } => format!("attempt {attempt} given to its worker ahead"),
         Note::ConfirmedInAdvance => "attempt 1 confirmed as its worker's next job".to_owned(),
         Note::AwaitsChildren { children: 1 } => "waits for 1 child".to_owned(),
         Note::AwaitsChildren { children } => format!("waits for {children} children"),

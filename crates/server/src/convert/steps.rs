@@ -197,6 +197,7 @@ fn cause_of_no_start(step: &JobView<'_>) -> Option<String> {
         let awaited = match line.note {
             Note::Confirmed { .. }
             | Note::ConfirmedInAdvance
+            | Note::HeldAhead { .. }
             | Note::AwaitsChildren { .. }
             | Note::LinesLeftOut => return None,
             Note::Queued(Reason::NoWorker) => {

@@ -15,6 +15,7 @@ pub(crate) mod outputs;
 pub(crate) mod polls;
 pub(crate) mod progress;
 pub(crate) mod rejections;
+mod run_times;
 pub(crate) mod start_actions;
 pub(crate) mod take_leases;
 pub(crate) mod unread;

@@ -13,6 +13,7 @@ use fermata_replica::{Arrival, WorkerLease};
 use tokio::time::Instant;
 
 use crate::protocol::deadline::Deadline;
+use crate::state::run_times::RunTimes;
 
 /// Interval for repeating an update: the response may be lost, or the worker may have been full.
 pub(crate) const RESEND_MS: u64 = 1_000;
@@ -44,6 +45,7 @@ struct History {
     sent_at: HashMap<Subject, Instant>,
     /// The attempts that have failed since the last one succeeded.
     failures: u64,
+    run_times: RunTimes,
 }
 
 /// The target of an update.
@@ -71,6 +73,8 @@ pub(crate) struct Poll {
     pub(crate) draining: bool,
     /// Whether a completion may confirm the worker's next job (S238).
     pub(crate) takes_next: bool,
+    /// Whether the worker can hold further jobs (S253).
+    pub(crate) runs_ahead: bool,
     pub(crate) arrival: Arrival,
     pub(crate) hold: PollWait,
 }
@@ -97,6 +101,8 @@ pub(crate) struct Updates {
     pub(crate) submissions: Vec<JobOffer>,
     pub(crate) stop: Vec<StopOrder>,
     pub(crate) drain: bool,
+    /// Whether a held job waits for a newer poll, which the worker may send only once this one has ended.
+    pub(crate) needs_newer_poll: bool,
 }
 
 impl PollWait {
@@ -187,6 +193,7 @@ impl Polls {
             missing: BTreeMap::new(),
             sent_at: HashMap::new(),
             failures: 0,
+            run_times: RunTimes::default(),
         };
         if polls.len() == polls.capacity() && !polls.contains_key(&poll.worker) {
             // Evict deleted workers and earlier terms only when the map would grow, because all
@@ -262,6 +269,14 @@ impl Polls {
                 history.failures = if *succeeded { 0 } else { history.failures + 1 };
             }
         });
+    }
+
+    pub(crate) fn with_run_times<R: Default>(
+        &self,
+        poll: &Poll,
+        access: impl FnOnce(&mut RunTimes) -> R,
+    ) -> R {
+        self.with_history(poll, |history| access(&mut history.run_times))
     }
 
     /// How many attempts in a row the worker's current incarnation has failed in this term.

@@ -44,6 +44,7 @@ mod quotas;
 mod repeated_rejections;
 mod retries;
 mod reverse_proxy;
+mod run_ahead;
 mod schedules;
 mod start_actions;
 mod statuses;

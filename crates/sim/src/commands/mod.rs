@@ -15,6 +15,7 @@ pub(crate) mod lanes;
 mod losses;
 mod operator;
 mod permits;
+mod run_ahead;
 pub(crate) mod schedules;
 mod takes;
 mod tasks;
@@ -79,6 +80,7 @@ pub(crate) async fn run(user: User) -> turmoil::Result {
     clients.spawn(takes::run(client("takes")));
     clients.spawn(billing::run(client("billing")));
     clients.spawn(batches::run(client("batches")));
+    clients.spawn(run_ahead::run(client("ahead")));
     operator::run(operator).await;
 
     // Repeated, because a delayed request can bring an override back.

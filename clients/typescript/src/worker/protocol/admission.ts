@@ -44,7 +44,9 @@ export class Admission {
     // An overdue handler ends the process sooner if it blocks the others.
     const mustRefresh = machine.graceEnds.size > 0 && time > this.#respondedAt + BLOCKED_MS;
     const hasOffers = () => machine.ledger.admissible(this.#width).length > 0;
-    if (this.#probedAt === undefined && (mustRefresh || hasOffers())) {
+    // Only a response says that the calls in transit have arrived.
+    const hasHeld = () => this.#inTransit > 0 && machine.ledger.nextHeld(machine.places);
+    if (this.#probedAt === undefined && (mustRefresh || hasOffers() || hasHeld())) {
       this.#probedAt = time;
       this.probe();
     }

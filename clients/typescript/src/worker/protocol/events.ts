@@ -40,6 +40,7 @@ export interface Completion extends Reference, Omit<Result, "spawned" | "isPerma
   requeue?: boolean;
   children?: number;
   take_next?: boolean;
+  duration_us?: number;
 }
 
 /** How a handler has returned. */
@@ -71,6 +72,7 @@ export interface PollResponse {
   stop: (Reference & { reason: string })[];
   follow?: Follow[];
   traceparents?: Record<string, string>;
+  places?: number;
   drain?: boolean;
   standby?: boolean;
 }

@@ -1,8 +1,9 @@
 // The state of each attempt, from its offer until its completion has a result. Part of the state machine.
 //
 // offered ──► admitted ──► confirming ──► running ──┬──────────────────┬──► ended ──► forgotten
-//    └──── an offer that comes confirmed ────┘      ├──► uploading ────┤
-//                                                   └──► withheld ─────┘
+//    ├──── an offer that comes confirmed ────┤      ├──► uploading ────┤
+//    └──► held, if it comes ahead ───────────┘      └──► withheld ─────┘
+//           └──► returned ──► forgotten
 import type { Offer, Stop } from "../../base/handler-messages";
 import type { Completion, Reference } from "./events";
 import type { Key, Reports } from "./orders";
@@ -12,7 +13,8 @@ export const COMPLETIONS_MAX = 256;
 const RESULTS_BYTES_MAX = 512 * 1024;
 const CONFIRMATIONS_MAX = 4096;
 
-type State = "offered" | "admitted" | "confirming" | "running" | "uploading" | "withheld" | "ended";
+type NotBegun = "offered" | "admitted" | "confirming" | "held" | "returned";
+type State = NotBegun | "running" | "uploading" | "withheld" | "ended";
 
 export const keyOf = ({ job, attempt }: Reference): Key => `${job}:${attempt}`;
 const referencesTo = (entries: Entry[]) => entries.map((entry) => entry.reference);
@@ -21,6 +23,12 @@ const referencesTo = (entries: Entry[]) => entries.map((entry) => entry.referenc
 export class Entry {
   readonly reference: Reference;
   state: State = "offered";
+  traceparent: string | undefined;
+  /** Set if it came ahead. */
+  heldUntil = Infinity;
+  beganAt = 0;
+  /** Until when its result may wait for those of held jobs. */
+  reportBy = -Infinity;
   /** What its handler was told, in order. */
   stops: Stop[] | undefined;
   isKilled = false;
@@ -38,8 +46,12 @@ export class Entry {
     this.reference = { job: offer.job, attempt: offer.attempt };
   }
 
+  get isOffer(): boolean {
+    return this.state === "offered" || this.state === "admitted" || this.state === "confirming";
+  }
+
   get hasBegun(): boolean {
-    return this.state !== "offered" && this.state !== "admitted" && this.state !== "confirming";
+    return !this.isOffer && this.state !== "held" && this.state !== "returned";
   }
 
   get awaitsRequeue(): boolean {
@@ -55,6 +67,10 @@ export class Ledger {
   readonly admitted = new Map<Key, Entry>();
   /** The cluster may have accepted their confirmation. */
   readonly confirming = new Map<Key, Entry>();
+  /** They came ahead, and wait for a free place. */
+  readonly held = new Map<Key, Entry>();
+  /** They must never begin, because the cluster may have requeued them. */
+  readonly returned = new Map<Key, Entry>();
   readonly running = new Map<Key, Entry>();
   /** Successes whose children are being sent. */
   readonly uploading = new Map<Key, Entry>();
@@ -117,6 +133,34 @@ export class Ledger {
     if (evenConfirming) for (const entry of this.confirming.values()) this.remove(entry);
   }
 
+  /** The cluster requeues those that a draining worker does not list. */
+  dropHeld(): void {
+    for (const entry of [...this.held.values(), ...this.returned.values()]) this.remove(entry);
+  }
+
+  /** When the oldest held job must have begun. */
+  get heldUntil(): number {
+    return this.held.values().next().value?.heldUntil ?? Infinity;
+  }
+
+  /** Returns all of them, so that none overtakes an older one. */
+  returnHeld(): void {
+    for (const entry of this.held.values()) this.move(entry, "returned");
+  }
+
+  /** The held job that can begin next. The cluster has counted a place for each offer. */
+  nextHeld(places: number): Entry | undefined {
+    const taken = this.running.size + this.offered.size + this.admitted.size + this.confirming.size;
+    return taken < places ? this.held.values().find((entry) => this.canBegin(entry)) : undefined;
+  }
+
+  /** Until when the results can wait for others. A report goes out once half of the held jobs have ended. */
+  get reportBy(): number {
+    const { held, ended } = this;
+    if (ended.size === 0 || held.size <= ended.size || this.#hasOtherReports) return -Infinity;
+    return ended.values().reduce((first, entry) => Math.min(first, entry.reportBy), Infinity);
+  }
+
   /** Returns when the next one is due. */
   releaseWithheld(time: number): number {
     for (const entry of this.withheld.values()) {
@@ -148,7 +192,11 @@ export class Ledger {
   }
 
   get hasReports(): boolean {
-    return this.ended.size + this.declining.size > 0 || this.#confirmable().length > 0;
+    return this.ended.size > 0 || this.#hasOtherReports;
+  }
+
+  get #hasOtherReports(): boolean {
+    return this.returned.size + this.declining.size > 0 || this.#confirmable().length > 0;
   }
 
   #confirmable(): Entry[] {
@@ -182,6 +230,7 @@ export class Ledger {
     });
     const declined = referencesTo([...this.declining.values()].slice(0, CONFIRMATIONS_MAX));
     const no_retry = declined.length > 0 ? declined : undefined;
-    return { started: referencesTo(confirmed), completed, no_retry };
+    const returned = this.returned.size > 0 ? referencesTo([...this.returned.values()]) : undefined;
+    return { started: referencesTo(confirmed), completed, no_retry, returned };
   }
 }

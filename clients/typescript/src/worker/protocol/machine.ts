@@ -18,6 +18,10 @@ import { dropSuccess } from "./results";
 
 /** How long a worker that has stopped its jobs tries to report them. */
 export const REPORT_MS = 10_000;
+/** A held job that has not begun by then goes back to its queue. */
+const HOLD_MS = 250;
+/** How long the success of a held job may wait to share a commit. */
+const REPORT_DELAY_MS_MAX = 25;
 
 /** After any other error, the request is repeated. */
 const isDefinite = (error?: string) =>
@@ -32,6 +36,8 @@ export class Machine {
   readonly lease = new Lease();
   /** Of the handlers that must return. */
   readonly graceEnds = new Map<Key, number>();
+  /** How many handlers may run at once, or 0 unless the cluster lets it run ahead. */
+  places = 0;
   readonly #polls: Polls;
   #room: Room = { offers: Infinity, nextJobs: Infinity };
   /** Those of the last start that still run. */
@@ -59,21 +65,46 @@ export class Machine {
     this.wakeAt = Math.min(this.#nextDeadline(time), ledger.releaseWithheld(time));
     if (room.isBusy) ledger.dropOffers();
     else ledger.admit(room.offers);
+    if (ledger.held.size > 0) this.#beginHeld(time);
+    this.wakeAt = Math.min(this.wakeAt, ledger.heldUntil);
     polls.status = this.#status();
     if (this.phase !== "working") {
       const givesUp = this.#isRejected || time >= this.#reportsEnd;
       if ((givesUp ? ledger.running : ledger.entries).size === 0) return this.#finish();
     }
-    if (this.#isRejected) return;
+    if (!this.#isRejected) this.#sendPolls(time, jitter);
+  }
+
+  #sendPolls(time: number, jitter: number): void {
+    const [ledger, polls, room] = [this.ledger, this.#polls, this.#room];
     // It counts from the tick after a start, because starting handlers takes much of that time.
     this.#lingerEnds = Math.min(this.#lingerEnds, time + this.settings.lingerMs);
     const isAwaited = this.#lastStarted.size > 0 || room.isProbing;
-    const canWait = ledger.ended.size > 0 && ledger.declining.size === 0;
-    const lingers = isAwaited && canWait && time < this.#lingerEnds;
+    const lingers = isAwaited && ledger.ended.size > 0 && ledger.declining.size === 0;
+    const reportAt = Math.max(ledger.reportBy, lingers ? this.#lingerEnds : -Infinity);
     const canBegin = polls.status === "open" && time < this.lease.usableUntil;
+    polls.runsAhead = canBegin && this.places > 0;
+    // The held jobs are next.
+    const nextJobs = canBegin && ledger.held.size === 0 ? room.nextJobs : 0;
     if (room.isProbing) polls.postponeLongPoll();
-    const pollAt = polls.send(time, !lingers, canBegin ? room.nextJobs : 0, jitter);
-    this.wakeAt = Math.min(this.wakeAt, pollAt, lingers ? this.#lingerEnds : Infinity);
+    const pollAt = polls.send(time, time >= reportAt, nextJobs, jitter);
+    this.wakeAt = Math.min(this.wakeAt, pollAt, time < reportAt ? reportAt : Infinity);
+  }
+
+  #beginHeld(time: number): void {
+    const { ledger, lease } = this;
+    const isOverdue = time >= Math.min(ledger.heldUntil, lease.usableUntil);
+    if (this.#room.isBusy || isOverdue) ledger.returnHeld();
+    const started = new Set<Key>();
+    while (started.size < this.#room.nextJobs) {
+      const entry = ledger.nextHeld(this.places);
+      if (!entry) break;
+      this.#start(time, entry, started);
+    }
+    // While more are held, each start would put the report off again.
+    if (started.size > 0 && ledger.held.size === 0) {
+      [this.#lastStarted, this.#lingerEnds] = [started, Infinity];
+    }
   }
 
   /** Follows `exit` and the end of the handlers. It has every result, however large. */
@@ -94,6 +125,7 @@ export class Machine {
     if (this.phase !== "working") return;
     [this.phase, this.#drainEnds] = ["draining", time + this.settings.drainTimeoutMs];
     this.ledger.dropOffers();
+    this.ledger.dropHeld();
     this.#polls.report.endPause();
   }
 
@@ -143,6 +175,12 @@ export class Machine {
     const entry = this.#endRun(key);
     entry.completion = completion;
     entry.resultBytes = ending.resultBytes;
+    if (this.places > 0) completion.duration_us = Math.round((time - entry.beganAt) * 1000);
+    // The vendor would refuse them too, and the backoff stops only jobs that are queued.
+    if (completion.throttled) this.ledger.returnHeld();
+    else if (entry.heldUntil < Infinity && completion.code === 0) {
+      entry.reportBy = time + REPORT_DELAY_MS_MAX;
+    }
     const isDecided = isInterrupted || completion.retry !== undefined || completion.throttled;
     if (ending.isPermanent && !isDecided) [entry.isPermanent, completion.retry] = [true, false];
     // A handler can notice the end of the lease before it is told.
@@ -185,6 +223,7 @@ export class Machine {
       this.#warn("standby", "waits until the previous worker with its ID has drained");
     }
     this.#isOnStandby = response.standby === true;
+    this.places = response.places ?? 0;
     this.#polls.onSuccess(time, slot, response, this.#apply(time, response, slot.forgotten));
   }
 
@@ -220,16 +259,17 @@ export class Machine {
   #apply(time: number, response: PollResponse, forgotten: Set<Key>): boolean {
     const traces = new Map(Object.entries(response.traceparents ?? {}));
     const started = new Set<Key>();
-    const start = (entry: Entry) => {
-      const { key, offer } = entry;
-      this.ledger.move(entry, "running");
-      started.add(key);
-      this.orders.push({ type: "start", key, offer, traceparent: traces.get(offer.job) });
+    const accept = (entry: Entry) => {
+      entry.traceparent = traces.get(entry.offer.job);
+      if (!entry.offer.ahead) return this.#start(time, entry, started);
+      entry.heldUntil = time + HOLD_MS;
+      // One that is not confirmed has been told to stop.
+      this.ledger.move(entry, entry.offer.confirmed ? "held" : "returned");
     };
     const changes = [
       ...response.completed.map((result) => this.#applyCompleted(result)),
       ...(response.no_retry ?? []).map((result) => this.#applyDeclined(time, result)),
-      ...response.started.map((result) => this.#applyConfirmed(time, result, start)),
+      ...response.started.map((result) => this.#applyConfirmed(time, result, accept)),
       ...response.stop.map(({ reason, ...attempt }) => {
         const stop = reason === "time_limit" || reason === "stale" ? reason : "cancelled";
         return !forgotten.has(keyOf(attempt)) && this.#applyStop(time, keyOf(attempt), stop);
@@ -239,7 +279,7 @@ export class Machine {
     for (const offer of response.launches) {
       const key = keyOf(offer);
       if (this.phase === "working" && !forgotten.has(key))
-        this.#applyOffer(time, key, offer, start);
+        this.#applyOffer(time, key, offer, accept);
     }
     if (started.size > 0) [this.#lastStarted, this.#lingerEnds] = [started, Infinity];
     // The cluster holds a long poll back while it has only the same offers.
@@ -266,7 +306,7 @@ export class Machine {
     return true;
   }
 
-  #applyConfirmed(time: number, result: AttemptResult, start: (entry: Entry) => void): boolean {
+  #applyConfirmed(time: number, result: AttemptResult, accept: (entry: Entry) => void): boolean {
     const { error, state } = result;
     if (error && ENDED_CODES.includes(error)) {
       this.#forget(keyOf(result));
@@ -274,26 +314,26 @@ export class Machine {
     }
     const entry = this.ledger.confirming.get(keyOf(result));
     if (!entry || error || state !== "active" || !this.ledger.canBegin(entry)) return false;
-    start(entry);
+    accept(entry);
     if (this.phase === "stopping")
       this.#requireStop(entry, "shutdown", time + this.settings.graceMs);
     return true;
   }
 
   /** A confirmed offer may come more than once, and only this worker can prevent a second run. */
-  #applyOffer(time: number, key: Key, offer: Offer, start: (entry: Entry) => void): void {
+  #applyOffer(time: number, key: Key, offer: Offer, accept: (entry: Entry) => void): void {
     const { events } = this.settings;
     let entry = this.ledger.entries.get(key);
-    if (entry?.hasBegun) return;
+    if (entry && !entry.isOffer) return;
     if (events.size > 0 && !events.has(offer.event)) {
       // Only a drain returns an offer without a failure or a timeout.
       const why = `job ${offer.job} is of an event without a handler; check the worker's filter`;
       return this.onDrain(time, why);
     }
     entry ??= this.ledger.add(key, offer);
-    if (!offer.confirmed || !this.ledger.canBegin(entry)) return;
+    if (!offer.ahead && !(offer.confirmed && this.ledger.canBegin(entry))) return;
     entry.offer = offer;
-    start(entry);
+    accept(entry);
   }
 
   #applyStop(time: number, key: Key, reason: Stop): boolean {
@@ -308,6 +348,10 @@ export class Machine {
       this.#failUpload(entry, CODE_INTERRUPTED, `stopped: ${STOP_REASONS[reason]}`);
       return true;
     }
+    if (entry?.state === "held" && reason !== "stale") {
+      this.ledger.move(entry, "returned");
+      return true;
+    }
     // Only the completion's result says whether the job was requeued.
     if (reason !== "stale" || entry?.awaitsRequeue) return false;
     this.#forget(key);
@@ -316,6 +360,14 @@ export class Machine {
 
   #warn(topic: Topic, message: string): void {
     this.orders.push({ type: "warn", topic, message });
+  }
+
+  #start(time: number, entry: Entry, started: Set<Key>): void {
+    const { key, offer, traceparent } = entry;
+    this.ledger.move(entry, "running");
+    entry.beganAt = time;
+    started.add(key);
+    this.orders.push({ type: "start", key, offer, traceparent });
   }
 
   #endRun(key: Key): Entry {

@@ -10,6 +10,8 @@ export interface Reports {
   started?: Reference[];
   completed?: Completion[];
   no_retry?: Reference[];
+  returned?: Reference[];
+  run_ahead?: true;
 }
 
 export interface PollBody extends Reports {

@@ -58,6 +58,8 @@ export class Polls {
   readonly report = new Slot("report");
   status: Status = "open";
   hasNewProgress = false;
+  /** Whether results ask for jobs to hold. */
+  runsAhead = false;
   #number = 0;
   #longPollAt = -Infinity;
   #respondedAt = -Infinity;
@@ -100,7 +102,9 @@ export class Polls {
     if (mustReport) this.#longPollAt = time + SLOW_REPORT_MS;
     if (report.isDue(time, mustReport, jitter)) {
       const results = ledger.dueResults();
-      this.orders.push(this.build(time, report, results, ledger.takeReports(results, nextJobs)));
+      const reports = ledger.takeReports(results, nextJobs);
+      if (this.runsAhead && results.length > 0) reports.run_ahead = true;
+      this.orders.push(this.build(time, report, results, reports));
     }
     if (longPoll.isDue(time, time >= this.#longPollAt, jitter)) {
       this.orders.push(this.build(time, longPoll, [], {}));
@@ -169,7 +173,7 @@ export class Polls {
       madeProgress ||= slot.hasProgress || slot.status !== this.#reportedStatus;
       this.#reportedStatus = slot.status;
       // This report has ended the long poll early, which is no reason to pause.
-      if (slot.hasProgress) this.longPoll.endPause();
+      if (slot.hasProgress || this.ledger.held.size > 0) this.longPoll.endPause();
       const bringsJobs = response.launches.length + response.started.length > 0;
       if (madeProgress) this.#longPollAt = time + (bringsJobs ? QUIET_MS : 0);
     }

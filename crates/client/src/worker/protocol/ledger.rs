@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! offered ──► admitted ──► confirming ──► running ──┬──────────────────┬──► ended ──► forgotten
-//!    └──── an offer that comes confirmed ────┘      ├──► uploading ────┤
-//!                                                   └──► withheld ─────┘
+//!    ├──── an offer that comes confirmed ────┤      ├──► uploading ────┤
+//!    └──► held, if it comes ahead ───────────┘      └──► withheld ─────┘
+//!           └──► returned ──► forgotten
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +19,13 @@ use crate::size::{json_bytes, take_batch};
 const COMPLETIONS_MAX: usize = 256;
 /// Of the completions in one poll. Proxies commonly limit a body to 1 MiB.
 const RESULTS_BYTES_MAX: usize = 512 * 1024;
-/// Of a poll's confirmations, and of its declined retries. The rest go in the next poll.
+/// Of a poll's confirmations, of its returns, and of its declined retries. The rest go in the next poll.
 const CONFIRMATIONS_MAX: usize = 4096;
 const CONFIRMATIONS_BYTES_MAX: usize = 256 * 1024;
 /// Enough for a full worker whose jobs have UUIDs.
 const HOLDS_BYTES_MAX: usize = 6 * 1024 * 1024;
 const _: () =
-    assert!(HOLDS_BYTES_MAX + RESULTS_BYTES_MAX + 2 * CONFIRMATIONS_BYTES_MAX < BODY_BYTES_MAX);
+    assert!(HOLDS_BYTES_MAX + RESULTS_BYTES_MAX + 3 * CONFIRMATIONS_BYTES_MAX < BODY_BYTES_MAX);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
@@ -34,6 +35,10 @@ pub(super) enum State {
     Admitted,
     /// The cluster may have accepted its confirmation.
     Confirming,
+    /// It came ahead, and waits for a free place.
+    Held,
+    /// It must never begin, because the cluster may have requeued it.
+    Returned,
     Running,
     /// A success whose children are being sent.
     Uploading,
@@ -46,6 +51,11 @@ impl State {
     pub(super) fn has_begun(self) -> bool {
         self >= Self::Running
     }
+
+    /// Whether a repeat of its offer can still change anything.
+    pub(super) fn is_offer(self) -> bool {
+        self <= Self::Confirming
+    }
 }
 
 /// One attempt.
@@ -56,6 +66,12 @@ pub(super) struct Entry {
     place: u64,
     /// Until it begins.
     pub(super) offer: Option<Box<JobOffer>>,
+    pub(super) traceparent: Option<String>,
+    /// Set if it came ahead.
+    pub(super) held_until: Option<Time>,
+    pub(super) began_at: Time,
+    /// Until when its result may wait for those of held jobs.
+    pub(super) report_by: Time,
     /// What its handler was told, in order.
     pub(super) stops: Vec<StopReason>,
     pub(super) is_killed: bool,
@@ -205,6 +221,41 @@ impl Ledger {
         NEVER
     }
 
+    /// When the oldest held job must have begun.
+    pub(super) fn held_until(&self) -> Time {
+        let oldest = self.keys(State::Held).next();
+        (oldest.and_then(|key| self.entries[key].held_until)).unwrap_or(NEVER)
+    }
+
+    /// Returns all of them, so that none overtakes an older one.
+    pub(super) fn return_held(&mut self) {
+        for key in self.list(State::Held) {
+            self.move_to(&key, State::Returned);
+        }
+    }
+
+    /// The held job that can begin next. The cluster has counted a place for each offer.
+    pub(super) fn next_held(&self, places: usize) -> Option<&AttemptRef> {
+        let states = [
+            State::Offered,
+            State::Admitted,
+            State::Confirming,
+            State::Running,
+        ];
+        let taken: usize = states.map(|state| self.count(state)).iter().sum();
+        let mut waiting = self.keys(State::Held).filter(|it| !self.runs(&it.job));
+        (taken < places).then(|| waiting.next())?
+    }
+
+    /// Until when the results can wait for others. A report goes out once half of the held jobs have ended.
+    pub(super) fn report_by(&self) -> Time {
+        if self.has_other_reports() || self.count(State::Held) <= self.count(State::Ended) {
+            return Time::ZERO;
+        }
+        let times = self.keys(State::Ended).map(|it| self.entries[it].report_by);
+        times.min().unwrap_or(Time::ZERO)
+    }
+
     /// How many more jobs may be on their way to a handler.
     fn room(&self, width: usize) -> usize {
         let confirmed = self.count(State::Admitted) + self.count(State::Confirming);
@@ -224,7 +275,11 @@ impl Ledger {
     }
 
     pub(super) fn has_reports(&self) -> bool {
-        self.count(State::Ended) > 0
+        self.count(State::Ended) > 0 || self.has_other_reports()
+    }
+
+    fn has_other_reports(&self) -> bool {
+        self.count(State::Returned) > 0
             || !self.declining.is_empty()
             || self.confirmable().next().is_some()
     }
@@ -245,6 +300,10 @@ impl Ledger {
 
     pub(super) fn due_declines(&self) -> Vec<AttemptRef> {
         first_batch(self.declining.iter())
+    }
+
+    pub(super) fn due_returns(&self) -> Vec<AttemptRef> {
+        first_batch(self.keys(State::Returned))
     }
 
     /// Skips those that do not fit in one poll.

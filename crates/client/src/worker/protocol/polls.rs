@@ -16,7 +16,7 @@ use fermata_api::problem::ErrorCode;
 use fermata_api::servers::{AttemptRef, PollResponse, WorkerPoll};
 
 use super::lease::Lease;
-use super::ledger::{Ledger, key_of};
+use super::ledger::{Ledger, State, key_of};
 use super::orders::{Order, Poll, PollKind, Topic};
 use super::{NEVER, Time};
 use crate::error::ClientError;
@@ -108,6 +108,8 @@ pub(super) struct Polls {
     long_poll: Slot,
     pub(super) status: Status,
     pub(super) has_new_progress: bool,
+    /// Whether results ask for jobs to hold.
+    pub(super) runs_ahead: bool,
     timeouts: Timeouts,
     requeue: bool,
     number: u64,
@@ -132,6 +134,7 @@ impl Polls {
             long_poll: Slot::default(),
             status: Status::Open,
             has_new_progress: false,
+            runs_ahead: false,
             timeouts,
             requeue,
             number: 0,
@@ -190,6 +193,8 @@ impl Polls {
             body.started = ledger.take_confirmations();
             body.completed = ledger.take_completions(&results, next_jobs);
             body.no_retry = ledger.due_declines();
+            body.returned = ledger.due_returns();
+            body.run_ahead = self.runs_ahead && !results.is_empty();
             orders.push(self.build(time, PollKind::Report, results, body, ledger));
         }
         let is_wanted = time >= self.long_poll_at;
@@ -288,7 +293,7 @@ impl Polls {
         if kind == PollKind::Report {
             made_progress |= self.report.has_progress || self.report.status != self.reported_status;
             self.reported_status = self.report.status;
-            if self.report.has_progress {
+            if self.report.has_progress || ledger.count(State::Held) > 0 {
                 // This report has ended the long poll early, which is no reason to pause.
                 self.long_poll.end_pause();
             }

@@ -335,6 +335,7 @@ impl<'a> Auditor<'a> {
             | Command::WorkerDraining(_)
             | Command::WorkerBusy { .. }
             | Command::RequeueIfLost(_)
+            | Command::RunAhead(_)
             | Command::AttemptUnreceived { .. }
             | Command::Spawn(_)
             | Command::SubmitChildren { .. }

@@ -17,7 +17,7 @@ impl ClusterState {
     }
 
     /// A job without a retry limit follows its event's current one, so that setting it also protects the backlog.
-    fn has_0_retries(&self, number: JobNumber) -> bool {
+    pub(super) fn has_0_retries(&self, number: JobNumber) -> bool {
         let Some(interned) = self.jobs.get(number).map(|job| self.jobs.interned(job)) else {
             return false;
         };

@@ -1,9 +1,9 @@
-//! Requeues or ends the active attempts that were lost with their worker (S42, S217, S248).
+//! Requeues or ends the active attempts that were lost with their worker (S42, S217, S248, S253).
 
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::command::Holder;
-use crate::model::job::{JobNumber, RequeueCause, State, WorkerNumber};
+use crate::model::job::{Job, JobNumber, RequeueCause, State, WorkerNumber};
 use crate::model::outcome::{Reason, Refusal};
 
 impl ClusterState {
@@ -44,7 +44,11 @@ impl ClusterState {
         // only a draining worker could ask.
         let is_deploy =
             !features.requeues_lost_jobs() || self.fleet.get(worker).is_some_and(|it| it.draining);
-        if requeues && is_deploy && self.jobs.count_interruption(number) {
+        if requeues && self.jobs.get(number).is_some_and(Job::is_held_ahead) {
+            // Most held jobs have not begun. With this row the job is never held again, so only this loss is free.
+            self.jobs.keep_past_attempts(number);
+            self.requeue(number, RequeueCause::WorkerLost, context);
+        } else if requeues && is_deploy && self.jobs.count_interruption(number) {
             self.settle_unreported(number);
             self.requeue(number, RequeueCause::Interrupted, context);
         } else if requeues && features.requeues_lost_jobs() && self.jobs.count_requeued_loss(number)

@@ -16,6 +16,7 @@ mod refund;
 mod release;
 mod reports;
 mod reruns;
+mod run_ahead;
 mod scheduling;
 mod start;
 mod submit;
@@ -23,3 +24,4 @@ mod task_limits;
 mod unsupported;
 
 pub(super) use completion::Completion;
+pub(super) use run_ahead::ExtraPlace;

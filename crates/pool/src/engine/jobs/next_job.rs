@@ -8,7 +8,7 @@ use alloc::sync::Arc;
 use crate::engine::ClusterState;
 use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::command::Holder;
-use crate::model::job::{JobNumber, Note, RequeueCause, State};
+use crate::model::job::{Job, JobNumber, Note, RequeueCause, State};
 use crate::model::outcome::{JobStatus, Move, Reason, Refusal};
 
 impl ClusterState {
@@ -36,7 +36,7 @@ impl ClusterState {
             .then_some(number)
     }
 
-    /// Refunds an attempt that was confirmed in advance for a worker that drains without it.
+    /// Refunds an attempt that was confirmed in advance, for a worker that drains without it or returns it (S253).
     pub(in crate::engine) fn attempt_unreceived(
         &mut self,
         job: &str,
@@ -53,13 +53,19 @@ impl ClusterState {
             .and_then(|it| it.current())
             .ok_or(Refusal::NotActive)?
             .stop;
+        let (_, worker) = self.fleet.worker_named(&from.worker)?;
+        let cause = if job.is_some_and(Job::is_held_ahead) && !worker.draining {
+            RequeueCause::NotBegun
+        } else {
+            RequeueCause::WorkerDraining
+        };
         self.recorder().undo_confirmation(number);
         self.jobs.undo_confirmation(number);
         // A time limit that passed meanwhile does not count, because nothing ran.
         if stop == Some(Reason::Cancelled) {
             self.end(number, Err(Reason::Cancelled), "".into(), context);
         } else {
-            self.requeue(number, RequeueCause::WorkerDraining, context);
+            self.requeue(number, cause, context);
         }
         Ok(PendingOutcome::first(number))
     }

@@ -42,7 +42,7 @@ impl ClusterState {
         }
     }
 
-    fn run_pass(&mut self, context: &mut ApplyContext) {
+    pub(super) fn run_pass(&mut self, context: &mut ApplyContext) {
         let mut pass = Pass::default();
         loop {
             self.consume_changes();
@@ -87,6 +87,7 @@ impl ClusterState {
             return Verdict::Removed;
         }
         self.scopes().claim_take_windows(job);
+        self.keep_extra_place_for(job, context);
         match self
             .waiters_view()
             .check_gates(job, context.seed(), self.now())

@@ -60,6 +60,8 @@ impl ClusterState {
             number <= context.last_earlier_job && attributes.contains(&Attribute::OnlyImmediate);
         if is_run || (attributes.contains(&Attribute::Confirm) && !needs_caller) {
             self.confirm(number, context);
+        } else if let Some(worker) = worker {
+            self.hold_if_ready(number, worker, context);
         }
         // A job that overtook the head may have used its slot or rate.
         self.scheduler().recheck_plain_head(pool);

@@ -271,6 +271,9 @@ pub const TENANT_READS: u32 = 9;
 /// quota, and a worker can return a job that its code cannot run (S247, S251, S252).
 pub const TASK_VERSIONS: u32 = 9;
 
+/// From this format on, a worker can hold short jobs ahead (S253).
+pub(crate) const RUN_AHEAD: u32 = 9;
+
 /// Number of abort counters in the snapshot header. Reasons added later need their own rows.
 pub(crate) const HEADER_ABORT_REASONS: usize = 10;
 
@@ -355,6 +358,7 @@ impl Command {
             Command::RequeueIfLost(_) => LOST_JOBS,
             Command::CancelChild(_) => CHILD_SAFEGUARDS,
             Command::DeclareTask(_) => TASK_VERSIONS,
+            Command::RunAhead(_) => RUN_AHEAD,
             Command::TakeBatch(_) => BATCHES,
             Command::PermitBatch(batch) => batch.format_of_items().max(BATCHES),
             Command::SetMemoryBudget { .. } => MEMORY_BUDGET,

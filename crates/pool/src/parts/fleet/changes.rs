@@ -29,6 +29,7 @@ pub(crate) enum WorkerChange<'a> {
     /// It finishes its jobs and gets no new ones.
     Drain,
     Busy(bool),
+    ExtraPlace(bool),
     Offline,
     /// The leader has heard from this run of its worker, which fences any earlier one.
     Seen {
@@ -67,6 +68,7 @@ impl WorkerChange<'_> {
             Self::Isolation => {}
             Self::Drain => worker.draining = true,
             Self::Busy(is_busy) => worker.is_busy = is_busy,
+            Self::ExtraPlace(has_one) => worker.has_extra_place = has_one,
             Self::Offline => worker.online = false,
             Self::Seen { incarnation } => {
                 if worker.incarnation.as_deref() != Some(incarnation) {
@@ -201,7 +203,13 @@ impl Fleet {
             self.tables.requeues_if_lost.insert(number, ());
         } else {
             self.tables.requeues_if_lost.remove(&number);
+            self.tables.ready_workers.remove(&number);
         }
+    }
+
+    /// The worker's jobs must be requeued if it is lost.
+    pub(crate) fn set_ready(&mut self, number: WorkerNumber, until: Instant) {
+        self.tables.ready_workers.insert(number, until);
     }
 
     pub(crate) fn set_group_source(&mut self, number: WorkerNumber, source: Option<GroupSource>) {

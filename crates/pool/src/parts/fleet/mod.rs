@@ -97,6 +97,12 @@ impl Fleet {
         self.tables.requeues_if_lost.get(&number).is_some()
     }
 
+    /// Whether the worker has just finished a short job, and takes the next ones without confirming them (S253).
+    pub(crate) fn is_ready(&self, number: WorkerNumber, now: Instant) -> bool {
+        let ready = &self.tables.ready_workers;
+        ready.len() > 0 && ready.get(&number).is_some_and(|until| now < *until)
+    }
+
     /// The owner of the key that last claimed a worker.
     pub(crate) fn worker_owner(&self, worker: &str) -> Option<&str> {
         let (number, _) = self.worker_named(worker).ok()?;

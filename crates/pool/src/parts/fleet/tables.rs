@@ -58,4 +58,8 @@ tables! {
     worker_tasks: Table<WorkerNumber, WorkerTasks> as WorkerTasks(worker, tasks),
         write |worker, tasks| (*worker, tasks.clone()),
         read (worker, tasks);
+
+    ready_workers: Table<WorkerNumber, Instant> as ReadyWorker(worker, until),
+        write |worker, until| (*worker, *until),
+        read (worker, until);
 }

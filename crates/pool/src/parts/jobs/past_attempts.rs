@@ -101,7 +101,7 @@ impl Jobs {
     }
 
     /// The choice of a worker avoids none for a job without this row.
-    fn keep_past_attempts(&mut self, number: JobNumber) {
+    pub(crate) fn keep_past_attempts(&mut self, number: JobNumber) {
         let past = self.past_attempts_of(number).cloned().unwrap_or_default();
         self.tables.past_attempts.insert(number, past);
     }

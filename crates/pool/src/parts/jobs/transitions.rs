@@ -2,6 +2,7 @@
 
 use crate::collections::violations::{self, Required};
 use crate::model::change::Change;
+use crate::model::command::HOLD_US;
 use crate::model::interned_spec::InternedSpec;
 use crate::model::job::{
     Attempt, End, Failure, Job, JobNumber, Note, RequeueCause, ScopeNumber, SpecNumber, State,
@@ -236,9 +237,14 @@ impl Jobs {
         self.transition(number, |job| {
             if let Some(mut attempt) = take_attempt(job).required() {
                 attempt.confirmed_at = Some(now);
-                attempt.deadline = time_s.map(|time_s| now.plus_s(time_s.into()));
+                let note = note(job.attempt);
+                let begins_by = match note {
+                    Note::HeldAhead { .. } => now.plus_us(HOLD_US),
+                    _ => now,
+                };
+                attempt.deadline = time_s.map(|time_s| begins_by.plus_s(time_s.into()));
                 job.state = State::Active(attempt);
-                job.log(now, note(job.attempt));
+                job.log(now, note);
             }
         });
         self.begin_attempt_of_run(number);

@@ -1,9 +1,12 @@
 //! Checks by counting steps that the commands on events and single jobs do not visit the backlog.
 
+use crate::events::run_ahead::ready_worker;
 use crate::events::{promote, put_event, submit, vendor, worker};
+use crate::quotas::harness::{Cluster, LATEST};
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::Command;
+use fermata_pool::command::{Command, JobRequest};
 use fermata_pool::limits::Limit;
+use fermata_pool::quota::Report;
 use fermata_pool::steps;
 
 const RATIO_MAX: f64 = 2.5;
@@ -56,5 +59,37 @@ fn cost_of_event_controls_is_independent_of_the_backlog() {
             println!("{name}: {few} steps, {many}");
             assert!(few > 0 && many as f64 / few as f64 <= RATIO_MAX, "{name}");
         }
+    });
+}
+
+/// The steps of a completion on a worker whose events all have a backlog.
+fn steps_with_events(count: usize) -> u64 {
+    let events = Vec::from_iter((0..count).map(|number| format!("e{number}")));
+    let events = Vec::from_iter(events.iter().map(String::as_str));
+    let mut cluster = Cluster::new(LATEST);
+    cluster.apply_all(Vec::from_iter(
+        events.iter().map(|id| put_event(id, Vec::new(), None)),
+    ));
+    cluster.apply_all(ready_worker(1, &events));
+    let submissions = events.iter().map(|id| {
+        Command::Submit(Box::new(JobRequest {
+            id: (*id).into(),
+            event: Some((*id).into()),
+            ..JobRequest::default()
+        }))
+    });
+    cluster.apply_all(submissions.collect());
+    let before = steps::taken();
+    cluster.finish("e0", Report::default());
+    assert_eq!(cluster.starts, ["e0", "e1"]);
+    steps::taken() - before
+}
+
+#[test]
+fn cost_of_a_free_place_is_independent_of_the_events_that_wait() {
+    let name = "complexity::events::cost_of_a_free_place_is_independent_of_the_events_that_wait";
+    super::in_own_process(name, || {
+        let [few, many] = [100, 1_000].map(steps_with_events);
+        assert!(many as f64 / few as f64 <= RATIO_MAX, "{few} and {many}");
     });
 }

@@ -1,5 +1,5 @@
 //! The gate, workers and results of events, pauses, changes to single jobs, schedules,
-//! notifications, workflows and children (S182–S252).
+//! notifications, workflows and children (S182–S253).
 
 mod child_laws;
 mod children;
@@ -28,6 +28,7 @@ mod promotion;
 mod replacement;
 mod results;
 mod retry_spread;
+pub(crate) mod run_ahead;
 mod schedules;
 mod step_order;
 mod step_pools;

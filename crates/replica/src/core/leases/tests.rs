@@ -32,6 +32,7 @@ fn worker(online: bool, jobs: u32, heard_s: i64) -> Worker {
         jobs,
         used: jobs,
         is_busy: false,
+        has_extra_place: false,
     }
 }
 

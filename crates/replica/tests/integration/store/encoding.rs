@@ -212,6 +212,7 @@ fn ordinal(command: &Command) -> usize {
         Command::RequeueIfLost(_) => 75,
         Command::CancelChild(_) => 76,
         Command::DeclareTask(_) => 77,
+        Command::RunAhead(_) => 78,
     }
 }
 

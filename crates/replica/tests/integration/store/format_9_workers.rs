@@ -1,7 +1,7 @@
-//! Pins the commands, attributes and notes of format 9 for lost and finished attempts (S248, S249).
+//! Pins the commands, attributes and notes of format 9 for lost, finished and held attempts (S248, S249, S253).
 
 use fermata_pool::attribute::Attribute;
-use fermata_pool::command::{Command, Event, Holder, WorkerDefinition};
+use fermata_pool::command::{Command, Event, Holder, RunAhead, WorkerDefinition};
 use fermata_pool::job::JobNumber;
 use fermata_pool::outcome::JobStatus;
 
@@ -54,4 +54,45 @@ fn lost_and_finished_jobs_are_restored() {
         state.job_status("late"),
         Some(JobStatus::Complete { code: 0 })
     );
+}
+
+#[test]
+fn held_and_returned_jobs_are_restored() {
+    let worker = WorkerDefinition {
+        id: "w".into(),
+        enabled: true,
+        max_jobs: Some(1),
+        ..WorkerDefinition::default()
+    };
+    let holder = Holder {
+        worker: "w".into(),
+        incarnation: "1".into(),
+    };
+    let (attempt, if_revision) = (1, None);
+    let run_ahead = Command::RunAhead(RunAhead {
+        holder: holder.clone(),
+        events: [("a".into(), 1)].into(),
+    });
+    let commands = vec![
+        put("a", Event::default()),
+        Command::PutWorker {
+            worker,
+            if_revision,
+        },
+        Command::WorkerSeen(holder.clone()),
+        Command::RequeueIfLost(holder.clone()),
+        run_ahead.clone(),
+        submit("held", "a"),
+        submit("returned", "a"),
+        run_ahead,
+        Command::AttemptUnreceived {
+            job: "returned".into(),
+            attempt,
+            from: holder,
+        },
+    ];
+    let state = pinned_on(9, "run-ahead", commands);
+    assert!(state.job("held").unwrap().job.is_held_ahead());
+    let returned = state.job("returned").unwrap().job;
+    assert_eq!((returned.attempt, returned.requeued), (1, true));
 }

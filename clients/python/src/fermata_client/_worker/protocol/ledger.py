@@ -1,8 +1,9 @@
 """The state of each attempt, from its offer until its completion has a result. Part of the state machine.
 
 offered ──► admitted ──► confirming ──► running ──┬──────────────────┬──► ended ──► forgotten
-   └──── an offer that comes confirmed ────┘      ├──► uploading ────┤
-                                                  └──► withheld ─────┘
+   ├──── an offer that comes confirmed ────┤      ├──► uploading ────┤
+   └──► held, if it comes ahead ───────────┘      └──► withheld ─────┘
+          └──► returned ──► forgotten
 """
 
 import math
@@ -17,8 +18,11 @@ COMPLETIONS_MAX = 256
 RESULTS_BYTES_MAX = 512 * 1024
 CONFIRMATIONS_MAX = 4096
 
-State = Literal["offered", "admitted", "confirming", "running", "uploading", "withheld", "ended"]
-NOT_BEGUN = ("offered", "admitted", "confirming")
+State = Literal[
+    "offered", "admitted", "confirming", "held", "returned", "running", "uploading", "withheld", "ended"
+]
+OFFERS = ("offered", "admitted", "confirming")
+NOT_BEGUN = (*OFFERS, "held", "returned")
 
 
 def key_of(item: Json) -> Key:
@@ -29,6 +33,12 @@ class Entry:
     """One attempt. Most keep the defaults, which therefore belong to the class."""
 
     state: State = "offered"
+    traceparent: str | None = None
+    held_until = math.inf
+    """Set if it came ahead."""
+    began_at = 0.0
+    report_by = -math.inf
+    """Until when its result may wait for those of held jobs."""
     stops: tuple[StopReason, ...] = ()
     """What its handler was told, in order."""
     is_killed = False
@@ -57,6 +67,10 @@ class Ledger:
         """A handler could begin, so the next report confirms them."""
         self.confirming = self._by_state["confirming"]
         """The cluster may have accepted their confirmation."""
+        self.held = self._by_state["held"]
+        """They came ahead, and wait for a free place."""
+        self.returned = self._by_state["returned"]
+        """They must never begin, because the cluster may have requeued them."""
         self.running = self._by_state["running"]
         self.uploading = self._by_state["uploading"]
         """Successes whose children are being sent."""
@@ -105,6 +119,34 @@ class Ledger:
         for entry in [*self.offered.values(), *self.admitted.values(), *confirming]:
             self.remove(entry)
 
+    def drop_held(self) -> None:
+        """The cluster requeues those that a draining worker does not list."""
+        for entry in [*self.held.values(), *self.returned.values()]:
+            self.remove(entry)
+
+    def held_until(self) -> float:
+        """When the oldest held job must have begun."""
+        return next(iter(self.held.values())).held_until if self.held else math.inf
+
+    def return_held(self) -> None:
+        """Returns all of them, so that none overtakes an older one."""
+        for entry in list(self.held.values()):
+            self.move(entry, "returned")
+
+    def next_held(self, places: int) -> Entry | None:
+        """The held job that can begin next. The cluster has counted a place for each offer."""
+        if len(self.running) + len(self.offered) + len(self.admitted) + len(self.confirming) < places:
+            for (job, _), entry in self.held.items():
+                if job not in self.running_jobs:
+                    return entry
+        return None
+
+    def report_by(self) -> float:
+        """Until when the results can wait for others. A report goes out once half of the held jobs have ended."""
+        if len(self.held) <= len(self.ended) or self._has_other_reports():
+            return -math.inf
+        return min([entry.report_by for entry in self.ended.values()], default=-math.inf)
+
     def release_withheld(self, time: float) -> float:
         """Returns when the next one is due."""
         while self.withheld:
@@ -132,7 +174,10 @@ class Ledger:
         return len(entries)
 
     def has_reports(self) -> bool:
-        return bool(self.ended or self.declining or self._confirmable())
+        return bool(self.ended) or self._has_other_reports()
+
+    def _has_other_reports(self) -> bool:
+        return bool(self.returned or self.declining or self._confirmable())
 
     def _confirmable(self) -> list[Entry]:
         entries = [*self.confirming.values(), *self.admitted.values()]

@@ -19,7 +19,7 @@ from ..handlers.child_processes import WINDOW_S
 from ..handlers.descriptions import FAILURE_BYTES_MAX
 from ..handlers.execution import CODE_INTERRUPTED
 from .lease import Lease
-from .ledger import NOT_BEGUN, Entry, Ledger, key_of
+from .ledger import NOT_BEGUN, OFFERS, Entry, Ledger, key_of
 from .orders import (
     DeclineResult,
     Exit,
@@ -41,6 +41,10 @@ from .polls import Polls, Status
 
 # How long a worker that has stopped its jobs tries to report them.
 REPORT_TIME_S = 10
+# A held job that has not begun by then goes back to its queue.
+HOLD_S = 0.25
+# How long the success of a held job may wait to share a commit.
+REPORT_DELAY_MAX_S = 0.025
 
 STOP_REASONS: dict[StopReason, str] = {
     "cancelled": "it was cancelled",
@@ -106,6 +110,8 @@ class Machine:
         self._settings = settings
         self._polls = Polls(self.ledger, self.lease, self.orders, settings.requeue)
         self._room = Room()
+        self._places = 0
+        """How many handlers may run at once, or 0 unless the cluster lets it run ahead."""
         self._last_started: set[Key] = set()
         """Those of the last start that still run."""
         self._linger_ends = -math.inf
@@ -125,21 +131,42 @@ class Machine:
             ledger.drop_offers()
         else:
             ledger.admit(room.offers)
+        if ledger.held:
+            self._begin_held(time)
+            self.wake_at = min(self.wake_at, ledger.held_until())
         polls.status = self._status()
         if self.phase != "working":
             gives_up = self._is_rejected or time >= self._reports_end
             if not ledger.entries or (gives_up and not ledger.running):
                 return self._finish()
         if not self._is_rejected:
-            # It counts from the tick after a start, because starting handlers takes much of that time.
-            self._linger_ends = min(self._linger_ends, time + self._settings.linger)
-            is_awaited = self._last_started or room.is_probing
-            lingers = bool(ledger.ended and is_awaited and not ledger.declining) and time < self._linger_ends
-            can_begin = polls.status == "open" and time < self.lease.usable_until
-            if room.is_probing:
-                polls.postpone_long_poll()
-            poll_at = polls.send(time, not lingers, room.next_jobs if can_begin else 0, jitter)
-            self.wake_at = min(self.wake_at, poll_at, self._linger_ends if lingers else math.inf)
+            self._send_polls(time, jitter)
+
+    def _send_polls(self, time: float, jitter: float) -> None:
+        ledger, polls, room = self.ledger, self._polls, self._room
+        # It counts from the tick after a start, because starting handlers takes much of that time.
+        self._linger_ends = min(self._linger_ends, time + self._settings.linger)
+        lingers = ledger.ended and (self._last_started or room.is_probing) and not ledger.declining
+        report_at = max(ledger.report_by(), self._linger_ends if lingers else -math.inf)
+        can_begin = polls.status == "open" and time < self.lease.usable_until
+        polls.runs_ahead = can_begin and self._places > 0
+        # The held jobs are next.
+        next_jobs = room.next_jobs if can_begin and not ledger.held else 0
+        if room.is_probing:
+            polls.postpone_long_poll()
+        poll_at = polls.send(time, time >= report_at, next_jobs, jitter)
+        self.wake_at = min(self.wake_at, poll_at, report_at if time < report_at else math.inf)
+
+    def _begin_held(self, time: float) -> None:
+        ledger = self.ledger
+        if self._room.is_busy or time >= min(ledger.held_until(), self.lease.usable_until):
+            ledger.return_held()
+        started: set[Key] = set()
+        while len(started) < self._room.next_jobs and (entry := ledger.next_held(self._places)):
+            self._start(time, entry, started)
+        # While more are held, each start would put the report off again.
+        if started and not ledger.held:
+            self._last_started, self._linger_ends = started, math.inf
 
     def last_poll(self, time: float) -> Poll:
         """Follows `Exit` and the end of the handlers. It has every result, however large."""
@@ -159,6 +186,7 @@ class Machine:
         if self.phase == "working":
             self.phase, self._drain_ends = "draining", time + self._settings.drain_timeout
             self.ledger.drop_offers()
+            self.ledger.drop_held()
             self._polls.report.end_pause()
 
     def on_shut_down(self, time: float) -> None:
@@ -204,6 +232,13 @@ class Machine:
     def on_ended(self, time: float, key: Key, ending: Ending) -> None:
         entry, completion = self._end_run(key), ending.completion
         entry.completion, entry.result_bytes = completion, ending.result_bytes
+        if self._places:
+            completion["duration_us"] = round((time - entry.began_at) * 1e6)
+        if "throttled" in completion:
+            # The vendor would refuse them too, and the backoff stops only jobs that are queued.
+            self.ledger.return_held()
+        elif entry.held_until < math.inf and completion["code"] == 0:
+            entry.report_by = time + REPORT_DELAY_MAX_S
         if ending.is_permanent and not (ending.is_interrupted or completion.keys() & {"retry", "throttled"}):
             entry.is_permanent, completion["retry"] = True, False
         # A handler can notice the end of the lease before it is told.
@@ -243,7 +278,7 @@ class Machine:
             return self._polls.end(time, slot, made_progress=False)
         if response.get("standby") and not self._is_on_standby:
             self.orders.append(Warn("standby", "waits until the previous worker with its ID has drained"))
-        self._is_on_standby = bool(response.get("standby"))
+        self._is_on_standby, self._places = bool(response.get("standby")), response.get("places", 0)
         self._polls.on_success(time, slot, response, self._apply(time, response, slot.forgotten))
 
     def on_failed(self, time: float, kind: PollKind, cause: str) -> None:
@@ -323,7 +358,8 @@ class Machine:
         entry = self.ledger.confirming.get(key)
         if not entry or error or result.get("state") != "active" or key[0] in self.ledger.running_jobs:
             return False
-        self._start(entry, traces, started)
+        entry.traceparent = traces.get(key[0])
+        self._start(time, entry, started)
         if self.phase == "stopping":
             self._require_stop(entry, "shutdown", time + self._settings.grace)
         return True
@@ -331,16 +367,21 @@ class Machine:
     def _apply_offer(self, time: float, key: Key, offer: Json, traces: Json, started: set[Key]) -> None:
         """A confirmed offer may come more than once, and only this worker can prevent a second run."""
         entry, events = self.ledger.entries.get(key), self._settings.events
-        if entry and entry.state not in NOT_BEGUN:
+        if entry and entry.state not in OFFERS:
             return
         if events and offer.get("event") not in events:
             # Only a drain returns an offer without a failure or a timeout.
             why = f"job {key[0]} is of an event without a handler; check the worker's filter"
             return self.on_drain(time, why)
         entry = entry or self.ledger.add(key, offer)
-        if offer.get("confirmed") and key[0] not in self.ledger.running_jobs:
+        entry.traceparent = traces.get(key[0])
+        if offer.get("ahead"):
+            # One that is not confirmed has been told to stop.
+            entry.held_until = time + HOLD_S
+            self.ledger.move(entry, "held" if offer.get("confirmed") else "returned")
+        elif offer.get("confirmed") and key[0] not in self.ledger.running_jobs:
             entry.offer = offer
-            self._start(entry, traces, started)
+            self._start(time, entry, started)
 
     def _apply_stop(self, time: float, key: Key, reason: StopReason) -> bool:
         entry = self.ledger.entries.get(key)
@@ -352,16 +393,20 @@ class Machine:
         if entry and entry.state == "uploading" and reason == "cancelled":
             self._fail_upload(entry, CODE_INTERRUPTED, f"stopped: {STOP_REASONS[reason]}")
             return True
+        if entry and entry.state == "held" and reason != "stale":
+            self.ledger.move(entry, "returned")
+            return True
         # Only the completion's result says whether the job was requeued.
         if reason != "stale" or (entry and entry.awaits_requeue()):
             return False
         self._forget(key)
         return True
 
-    def _start(self, entry: Entry, traces: Json, started: set[Key]) -> None:
+    def _start(self, time: float, entry: Entry, started: set[Key]) -> None:
         self.ledger.move(entry, "running")
+        entry.began_at = time
         started.add(entry.key)
-        self.orders.append(Start(entry.key, entry.offer, traces.get(entry.key[0])))
+        self.orders.append(Start(entry.key, entry.offer, entry.traceparent))
 
     def _end_run(self, key: Key) -> Entry:
         self._last_started.discard(key)

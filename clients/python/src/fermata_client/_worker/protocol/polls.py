@@ -63,6 +63,8 @@ class Polls:
         self.long_poll, self.report = Slot("long_poll"), Slot("report")
         self.status: Status = "open"
         self.has_new_progress = False
+        self.runs_ahead = False
+        """Whether results ask for jobs to hold."""
         self._ledger, self._lease, self._orders, self._requeue = ledger, lease, orders, requeue
         self._number = 0
         self._long_poll_at = -math.inf
@@ -108,9 +110,13 @@ class Polls:
     def _reports(self, results: list[Entry], next_jobs: float) -> Json:
         ledger = self._ledger
         started = ledger.take_confirmations()
-        reports = {"started": started, "completed": ledger.take_completions(results, next_jobs)}
+        reports: Json = {"started": started, "completed": ledger.take_completions(results, next_jobs)}
         if ledger.declining:
             reports["no_retry"] = [entry.reference for entry in ledger.declining.values()][:CONFIRMATIONS_MAX]
+        if ledger.returned:
+            reports["returned"] = [entry.reference for entry in ledger.returned.values()]
+        if self.runs_ahead and results:
+            reports["run_ahead"] = True
         return reports
 
     def build(self, time: float, slot: Slot, results: list[Entry], reports: Json) -> Poll:
@@ -158,7 +164,7 @@ class Polls:
         if slot is self.report:
             made_progress |= slot.has_progress or slot.status != self._reported_status
             self._reported_status = slot.status
-            if slot.has_progress:
+            if slot.has_progress or self._ledger.held:
                 # This report has ended the long poll early, which is no reason to pause.
                 self.long_poll.end_pause()
             if made_progress:

@@ -11,6 +11,7 @@
 
 mod deadlines;
 mod responses;
+mod run_ahead;
 #[cfg(test)]
 mod transcripts;
 
@@ -103,6 +104,8 @@ pub(super) struct Machine {
     polls: Polls,
     recent_starts: RecentStarts,
     room: Room,
+    /// How many handlers may run at once, or 0 unless the cluster lets it run ahead.
+    places: usize,
     /// Of the handlers that must return.
     grace_ends: BTreeMap<AttemptRef, Time>,
     /// Those of the last start that still run.
@@ -130,6 +133,7 @@ impl Machine {
             settings,
             recent_starts: RecentStarts::default(),
             room: Room::UNLIMITED,
+            places: 0,
             grace_ends: BTreeMap::new(),
             last_started: BTreeSet::new(),
             linger_ends: Time::ZERO,
@@ -161,6 +165,8 @@ impl Machine {
         } else {
             self.ledger.admit(self.room.offers);
         }
+        self.begin_held(time);
+        self.wake_at = self.wake_at.min(self.ledger.held_until());
         self.polls.status = self.status();
         let has_given_up = self.is_rejected || time >= self.reports_end;
         let is_done =
@@ -178,16 +184,32 @@ impl Machine {
         self.linger_ends = self.linger_ends.min(time + self.settings.linger);
         let is_awaited = !self.last_started.is_empty() || self.room.is_probing;
         let has_only_results = ledger.count(State::Ended) > 0 && ledger.declining.is_empty();
-        let lingers = is_awaited && has_only_results && time < self.linger_ends;
+        let lingers = is_awaited && has_only_results;
+        let report_at = (ledger.report_by()).max(if lingers {
+            self.linger_ends
+        } else {
+            Time::ZERO
+        });
         let can_begin = polls.status == Status::Open && time < polls.lease.usable_until;
-        let next_jobs = if can_begin { self.room.next_jobs } else { 0 };
+        polls.runs_ahead = can_begin && self.places > 0;
+        // The held jobs are next.
+        let takes_next = can_begin && ledger.count(State::Held) == 0;
+        let next_jobs = if takes_next { self.room.next_jobs } else { 0 };
         if self.room.is_probing {
             polls.postpone_long_poll();
         }
-        let poll_at = polls.send(time, !lingers, next_jobs, jitter, ledger, &mut self.orders);
+        let may_report = time >= report_at;
+        let poll_at = polls.send(
+            time,
+            may_report,
+            next_jobs,
+            jitter,
+            ledger,
+            &mut self.orders,
+        );
         self.wake_at = self.wake_at.min(poll_at);
-        if lingers {
-            self.wake_at = self.wake_at.min(self.linger_ends);
+        if !may_report {
+            self.wake_at = self.wake_at.min(report_at);
         }
     }
 
@@ -231,6 +253,9 @@ impl Machine {
             self.phase = Phase::Draining;
             self.drain_ends = time.saturating_add(self.settings.drain_timeout);
             self.ledger.drop_offers();
+            // The cluster requeues those that a draining worker does not list.
+            self.ledger.drop_all(State::Held);
+            self.ledger.drop_all(State::Returned);
             self.polls.report.end_pause();
         }
     }
@@ -285,8 +310,9 @@ impl Machine {
         }
     }
 
-    pub(super) fn on_ended(&mut self, time: Time, key: &AttemptRef, ended: Ended) {
+    pub(super) fn on_ended(&mut self, time: Time, key: &AttemptRef, mut ended: Ended) {
         self.end_run(key);
+        self.note_end(time, key, &mut ended.completion);
         let Some(entry) = self.ledger.get_mut(key) else {
             return;
         };

@@ -40,6 +40,7 @@ impl Machine {
             self.orders.push(Order::Warn(Topic::Standby, message));
         }
         self.is_on_standby = response.standby;
+        self.places = response.places.unwrap_or(0) as usize;
         let has_jobs = !response.launches.is_empty() || !response.started.is_empty();
         let has_changes = self.apply(time, kind, &mut response, traces);
         self.polls
@@ -175,7 +176,8 @@ impl Machine {
         if !is_active || !is_awaited || self.ledger.runs(&key.job) {
             return false;
         }
-        self.start(key.clone(), starts);
+        self.set_trace(&key, starts);
+        self.start(time, key.clone(), &mut starts.keys);
         if self.phase == Phase::Stopping {
             let grace_ends = time.saturating_add(self.settings.grace);
             self.require_stop(&key, StopReason::Shutdown, grace_ends);
@@ -185,8 +187,8 @@ impl Machine {
 
     /// A confirmed offer may come more than once, and only this worker can prevent a second run.
     fn apply_offer(&mut self, time: Time, key: AttemptRef, offer: JobOffer, starts: &mut Starts) {
-        let has_begun = self.ledger.state(&key).is_some_and(State::has_begun);
-        if has_begun || self.recent_starts.covers(&offer) {
+        if !self.ledger.state(&key).is_none_or(State::is_offer) || self.recent_starts.covers(&offer)
+        {
             return;
         }
         let events = &self.settings.events;
@@ -195,14 +197,18 @@ impl Machine {
             // Only a drain returns an offer without a failure or a timeout.
             return self.on_drain(time, Some(Failure::ForeignJob(key.job)));
         }
-        let can_begin = offer.confirmed && !self.ledger.runs(&key.job);
+        let (is_ahead, is_confirmed) = (offer.ahead, offer.confirmed);
+        let can_begin = is_confirmed && !self.ledger.runs(&key.job);
         match self.ledger.get_mut(&key) {
             Some(entry) if can_begin => entry.offer = Some(Box::new(offer)),
             Some(_) => {}
             None => self.ledger.add(&key, offer),
         }
-        if can_begin {
-            self.start(key, starts);
+        self.set_trace(&key, starts);
+        if is_ahead {
+            self.hold(time, &key, is_confirmed);
+        } else if can_begin {
+            self.start(time, key, &mut starts.keys);
         }
     }
 
@@ -217,6 +223,9 @@ impl Machine {
             (Some(State::Uploading), StopReason::Cancelled) => {
                 self.fail_upload(key, CODE_INTERRUPTED.into());
             }
+            (Some(State::Held), StopReason::Cancelled | StopReason::TimeLimit) => {
+                self.ledger.move_to(key, State::Returned);
+            }
             // Only the completion's result says whether the job was requeued.
             (_, StopReason::Stale) if !self.awaits_requeue(key) => self.forget(key),
             _ => return false,
@@ -228,15 +237,29 @@ impl Machine {
         self.ledger.get(key).is_some_and(Entry::awaits_requeue)
     }
 
-    fn start(&mut self, key: AttemptRef, starts: &mut Starts) {
-        let Some(offer) = self.ledger.get_mut(&key).and_then(|it| it.offer.take()) else {
+    fn set_trace(&mut self, key: &AttemptRef, starts: &Starts) {
+        if let Some(entry) = self.ledger.get_mut(key) {
+            entry.traceparent = starts.traces.traceparents.get(&key.job).cloned();
+        }
+    }
+
+    pub(super) fn start(
+        &mut self,
+        time: Time,
+        key: AttemptRef,
+        started: &mut BTreeSet<AttemptRef>,
+    ) {
+        let Some(entry) = self.ledger.get_mut(&key) else {
             return;
         };
+        let (offer, traceparent) = (entry.offer.take(), entry.traceparent.take());
+        entry.began_at = time;
         self.ledger.move_to(&key, State::Running);
-        self.recent_starts.record(&offer);
-        let traceparent = starts.traces.traceparents.remove(&key.job);
-        self.orders.push(Order::Start { offer, traceparent });
-        starts.keys.insert(key);
+        if let Some(offer) = offer {
+            self.recent_starts.record(&offer);
+            self.orders.push(Order::Start { offer, traceparent });
+        }
+        started.insert(key);
     }
 }
 

@@ -246,6 +246,8 @@ fn shown_poll(poll: &Poll, with_timeout: bool) -> Value {
         "started": ids(&body.started),
         "completed": shown_items(&json!(body.completed)),
         "no_retry": ids(&body.no_retry),
+        "returned": ids(&body.returned),
+        "run_ahead": body.run_ahead,
         "output": shown_items(&json!(body.output)),
         "progress": poll.must_list_progress,
         "draining": body.draining,

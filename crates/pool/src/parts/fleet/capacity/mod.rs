@@ -167,7 +167,7 @@ impl CapacityIndex {
     }
 
     /// The sorted targets that match a worker, if it has a filter.
-    pub(super) fn filtered_names(&self, number: WorkerNumber) -> Option<&[Box<str>]> {
+    pub(crate) fn filtered_names(&self, number: WorkerNumber) -> Option<&[Box<str>]> {
         self.names.filtered(number)
     }
 
@@ -211,6 +211,10 @@ impl CapacityIndex {
         worker
             .room()
             .saturating_sub(reserved.flatten().copied().unwrap_or(0))
+    }
+
+    pub(crate) fn is_reserved(&self, number: WorkerNumber) -> bool {
+        self.reserved.get(&number).is_some()
     }
 
     /// Sets or ends the reservation of a worker, which may be gone.

@@ -18,6 +18,9 @@ use crate::parts::waiters::Scheduler;
 /// How many holders one search compares. Part of the format.
 const COMPARED_MAX: usize = 64;
 
+/// A worker with this many targets is offered as a whole, so that a free place does not cost a step for each.
+const MANY_TARGETS_MIN: usize = 16;
+
 /// The holders that name one worker or group.
 #[derive(Debug, Default)]
 struct Target {
@@ -30,9 +33,12 @@ struct Target {
 #[derive(Debug, Default)]
 pub(crate) struct WorkerOffers {
     targets: SortedMap<Box<str>, Target>,
-    /// The targets that may have a worker with room, by their first holder. Empty between commands, unless
-    /// the entry has used up its budget.
+    /// All targets, by their first holder.
+    by_rank: SortedSet<(Rank, Box<str>)>,
+    /// Those that may have a worker with room. Empty between commands, unless the entry has used up its budget.
     offered: SortedSet<(Rank, Box<str>)>,
+    /// The workers whose targets count as offered without being listed.
+    offered_workers: Vec<WorkerNumber>,
 }
 
 impl Target {
@@ -47,8 +53,11 @@ impl WorkerOffers {
     /// Adds or removes a holder. A new one is offered the target, which may have gained room meanwhile.
     pub(super) fn update(&mut self, name: &str, flow: &FlowKey, holder: Rank, waits: bool) {
         let target = self.targets.entry(name.into()).or_default();
-        let first = target.oldest.first();
-        let was_offered = first.is_some_and(|first| self.offered.remove(&(*first, name.into())));
+        let first = target.oldest.first().map(|first| (*first, name.into()));
+        let was_offered = first.is_some_and(|first| {
+            self.by_rank.remove(&first);
+            self.offered.remove(&first)
+        });
         target.oldest_of(flow).map(|it| target.oldest.remove(&it));
         if waits {
             target
@@ -61,17 +70,28 @@ impl WorkerOffers {
         }
         let oldest = target.oldest_of(flow);
         target.oldest.extend(oldest);
-        if target.holders.is_empty() {
+        let Some(first) = target.oldest.first().map(|first| (*first, Box::from(name))) else {
             self.targets.remove(name);
-        } else if waits || was_offered {
-            let first = target.oldest.first();
-            self.offered
-                .extend(first.map(|first| (*first, name.into())));
+            return;
+        };
+        if waits || was_offered {
+            self.offered.insert(first.clone());
         }
+        self.by_rank.insert(first);
     }
 
     /// Notes that the targets of a worker may have room.
     pub(super) fn offer_worker(&mut self, fleet: &Fleet, worker: WorkerNumber) {
+        let names = fleet
+            .capacity()
+            .filtered_names(worker)
+            .map_or(0, <[_]>::len);
+        if names.min(self.targets.len()) >= MANY_TARGETS_MIN {
+            if !self.offered_workers.contains(&worker) {
+                self.offered_workers.push(worker);
+            }
+            return;
+        }
         for (name, target) in fleet.matching(worker, &self.targets) {
             let first = target.oldest.first();
             self.offered
@@ -80,19 +100,41 @@ impl WorkerOffers {
     }
 
     pub(crate) fn has_offers(&self) -> bool {
-        !self.offered.is_empty()
+        !self.offered.is_empty() || !self.offered_workers.is_empty()
+    }
+
+    /// The offered targets, by their first holder.
+    fn offered<'a>(&'a self, fleet: &'a Fleet) -> impl Iterator<Item = &'a (Rank, Box<str>)> {
+        let is_listed = self.offered_workers.is_empty();
+        let all = if is_listed {
+            &self.offered
+        } else {
+            &self.by_rank
+        };
+        all.iter().filter(move |offer @ (_, name)| {
+            let workers = self.offered_workers.iter();
+            let mut filters = workers.filter_map(|it| fleet.capacity().filtered_names(*it));
+            is_listed
+                || filters.any(|names| names.binary_search(name).is_ok())
+                || self.offered.contains(offer)
+        })
     }
 }
 
 impl Scheduler<'_> {
     /// The rank with which the first holder that a worker has room for would compete.
     pub(in crate::parts::waiters) fn next_worker_holder(&mut self) -> Option<Rank> {
-        let offers = &self.waiters.managed.offers;
-        if !offers.has_offers() {
+        if !self.waiters.managed.offers.has_offers() {
             return None;
         }
+        let fleet = &*self.fleet;
+        let has_room = |number: &WorkerNumber| {
+            (fleet.get(*number)).is_some_and(|it| fleet.capacity().room(*number, it) > 0)
+        };
+        self.waiters.managed.offers.offered_workers.retain(has_room);
+        let offers = &self.waiters.managed.offers;
         let (mut best, mut full, mut compared) = (None::<Rank>, Vec::new(), 0);
-        for offer @ (first, name) in offers.offered.iter() {
+        for offer @ (first, name) in offers.offered(fleet) {
             if best.is_some_and(|best| best <= *first) || compared >= COMPARED_MAX {
                 break;
             }
@@ -110,8 +152,12 @@ impl Scheduler<'_> {
                 compared += 1;
             }
         }
+        let offers = &mut self.waiters.managed.offers;
         for offer in full {
-            self.waiters.managed.offers.offered.remove(&offer);
+            offers.offered.remove(&offer);
+        }
+        if best.is_none() {
+            offers.offered_workers.clear();
         }
         best
     }

@@ -7,7 +7,7 @@
 //!
 //! Offers are not committed. A `starting` attempt is offered until it is confirmed, so a lost
 //! response is harmless and the worker discards duplicates. An attempt that a completion has confirmed in
-//! advance is offered until a poll lists it (S238).
+//! advance is offered until a poll lists it (S238), and so is one that the worker is to hold ahead ([`run_ahead`]).
 //!
 //! The leader keeps a poll history (`state::polls`) for the duration of its term. It decides only
 //! when to respond and when an attempt is missing, that is, unlisted in two consecutive polls.
@@ -28,9 +28,11 @@
 mod live;
 mod reports;
 pub(super) mod requeues;
+mod run_ahead;
 mod standby;
 mod updates;
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +69,7 @@ pub(crate) async fn poll(
     Extension(slot): Extension<Arc<RequestSlot>>,
     Id(worker): Id,
     Query(CallQuery { .. }): Query<CallQuery>,
-    Json(body): Json<WorkerPoll>,
+    Json(mut body): Json<WorkerPoll>,
 ) -> Result<Deferred, ApiError> {
     let mut leadership = app.replica.leadership();
     let term = term(&leadership.borrow_and_update())
@@ -93,13 +95,14 @@ pub(crate) async fn poll(
     let may_take_next = body.number.is_some() && !body.draining && !body.busy;
     let poll = Poll {
         takes_next: may_take_next && body.completed.iter().any(|it| it.take_next),
+        runs_ahead: may_take_next && body.run_ahead,
         arrival: app.replica.worker_came(&holder),
         hold: PollWait::new(body.wait_ms, deadline),
         holder,
         incarnation: body.incarnation,
         number: body.number,
         term,
-        holds: body.holds.into_iter().collect(),
+        holds: mem::take(&mut body.holds).into_iter().collect(),
         ended,
         lease: body.lease_ms.map(Duration::from_millis),
         draining: body.draining,
@@ -108,10 +111,13 @@ pub(crate) async fn poll(
     app.receive_live(&poll, &body.output, &body.progress);
     let sender = |attributes: &_| app.reporter_attribute(&principal, attributes);
     let format = app.replica.applied_format();
+    let ahead = (app.replica).read(|state| run_ahead::command(state, &app.polls, &poll, &body));
     let mut reports = Reports::read(&poll, body.started, body.completed, sender, format)?;
-    reports.status = app
-        .replica
-        .read(|state| requeues::commands(state, &poll, body.requeue, &body.no_retry));
+    reports.ahead = ahead;
+    reports.status = app.replica.read(|state| {
+        let status = requeues::commands(state, &poll, body.requeue, &body.no_retry);
+        [status, run_ahead::returns(state, &poll, &body.returned)].concat()
+    });
     // Register before committing the reports, so that older polls are recognized as outdated.
     let registration = app.register(&poll);
     let busy = app.replica.read(|state| poll.busy_change(state, body.busy));
@@ -211,6 +217,7 @@ impl AppState {
         };
         self.polls.record_sent(poll, &updates, Instant::now());
         let mut body = renewal.into_body(updates);
+        body.places = (self.replica).read(|state| state.places_to_run_ahead(&poll.worker));
         body.follow = self.ask_for_output(poll, &body.launches);
         Ok(json(StatusCode::OK, &TracedPoll::new(self, body)))
     }
@@ -273,7 +280,8 @@ impl AppState {
         loop {
             let notified = listener.next();
             // An older poll cannot list what a later one has taken, and would only deliver it twice.
-            let offers_next = !poll.draining && (poll.takes_next || self.polls.is_newest(poll));
+            let has_asked = poll.takes_next || poll.runs_ahead;
+            let offers_next = !poll.draining && (has_asked || self.polls.is_newest(poll));
             let mut updates = self
                 .replica
                 .read(|state| poll.updates(state, &self.start_actions, offers_next))?;
@@ -285,7 +293,8 @@ impl AppState {
             let until = (self.outputs)
                 .ask_at(&poll.worker, now)
                 .map_or(until, |at| at.min(until));
-            if is_new || self.is_offline(poll) || now >= until || *closing.borrow() {
+            let is_over = is_new || updates.needs_newer_poll || self.is_offline(poll);
+            if is_over || now >= until || *closing.borrow() {
                 return Ok(updates);
             }
             if !is_held {

@@ -26,10 +26,12 @@ use crate::state::{AppState, unexpected};
 
 /// Confirmations and completions, each with its command.
 pub(super) struct Reports {
-    /// What the poll changes about its worker: that it drains or is busy, and which attempts may be requeued.
+    /// What the poll changes about its worker: that it drains or is busy, and which attempts may or must be requeued.
     pub(super) status: Vec<Command>,
     started: Vec<(AttemptRef, Command)>,
     completed: Vec<(AttemptRef, Command)>,
+    /// How many further jobs the worker may hold.
+    pub(super) ahead: Option<Command>,
     /// Whether each completion is a success, or `None` if it says nothing about the worker's health.
     successes: Vec<Option<bool>>,
     /// The warnings about each completion.
@@ -75,6 +77,7 @@ impl Reports {
             status: Vec::new(),
             started: Vec::with_capacity(started.len()),
             completed: Vec::with_capacity(completed.len()),
+            ahead: None,
             successes: Vec::with_capacity(completed.len()),
             warnings: Vec::with_capacity(completed.len()),
             bytes: 0,
@@ -132,7 +135,11 @@ impl Reports {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.status.is_empty() && self.started.is_empty() && self.completed.is_empty()
+        self.len() == 0
+    }
+
+    fn len(&self) -> usize {
+        self.status.len() + self.started.len() + self.completed.len() + self.ahead.iter().len()
     }
 }
 
@@ -145,10 +152,9 @@ impl AppState {
         poll: &Poll,
         reports: Reports,
     ) -> Result<Renewal, ApiError> {
-        let count = reports.status.len() + reports.started.len() + reports.completed.len();
         let _share = self
             .capacity
-            .reserve_commands(principal, count, reports.bytes)?;
+            .reserve_commands(principal, reports.len(), reports.bytes)?;
         let visibility = principal.visibility();
         let mut hidden = HashSet::new();
         if !visibility.is_all() {
@@ -179,7 +185,7 @@ impl AppState {
                 .map(|AttemptRef { job, attempt }| self.not_ready(state, poll.term, job, *attempt));
             not_ready.collect()
         });
-        let status_len = reports.status.len();
+        let (status_len, ahead_len) = (reports.status.len(), reports.ahead.iter().len());
         let (started, confirmations): (Vec<_>, Vec<_>) = reports.started.into_iter().unzip();
         let (completed, ends): (Vec<_>, Vec<_>) = reports.completed.into_iter().unzip();
         let ready = confirmations.into_iter().zip(&not_ready);
@@ -189,6 +195,7 @@ impl AppState {
             .into_iter()
             .chain(ready)
             .chain(ends)
+            .chain(reports.ahead)
             .collect();
         let late = if commands.is_empty() {
             ApiError::quorum_timeout
@@ -199,7 +206,7 @@ impl AppState {
         let (lease, outcomes) = timeout_at(poll.hold.deadline.at, reporting)
             .await
             .map_err(|_| late())??;
-        let ends = &outcomes[outcomes.len().saturating_sub(completed.len())..];
+        let ends = &outcomes[outcomes.len().saturating_sub(completed.len() + ahead_len)..];
         let results = ends.iter().zip(reports.successes);
         let results =
             results.filter_map(|(outcome, success)| success.filter(|_| is_own_result(outcome)));

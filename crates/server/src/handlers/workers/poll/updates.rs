@@ -6,6 +6,7 @@ use fermata_api::problem::{ErrorCode, ProblemDetails};
 use fermata_api::servers::{AttemptRef, JobOffer, StopOrder, StopReason};
 use fermata_pool::command::Command;
 use fermata_pool::job::State as JobState;
+use fermata_pool::query::JobView;
 use fermata_pool::{ClusterState, time as pool_time};
 
 use crate::convert::to_api;
@@ -75,45 +76,32 @@ impl Poll {
             let problem = ProblemDetails::new(ErrorCode::Superseded, detail);
             return Err(problem.with_field("incarnation"));
         }
+        let mut unlisted = self.unlisted_offers(state, actions);
+        let is_held = |view: &JobView<'_>| view.job.is_held_ahead();
+        let needs_newer_poll = !offers_next && !self.draining && unlisted.iter().any(is_held);
+        unlisted.retain(|view| offers_next || !view.job.is_confirmed_in_advance());
         Ok(Updates {
-            submissions: self.submissions(state, actions, offers_next),
+            submissions: offers(state, &unlisted),
             stop: self.stop(state),
             drain: worker.draining && !self.draining,
+            needs_newer_poll,
         })
     }
 
-    fn submissions(
+    /// In the order of their starts, in which the worker begins those that it holds ahead.
+    fn unlisted_offers<'a>(
         &self,
-        state: &ClusterState,
+        state: &'a ClusterState,
         actions: &StartActions,
-        offers_next: bool,
-    ) -> Vec<JobOffer> {
-        let mut submissions = Vec::new();
-        let mut params_bytes = 0;
-        for view in state.held_by(&self.worker) {
-            let attempt = match &view.job.state {
-                JobState::Starting(attempt) => attempt,
-                JobState::Active(attempt) if offers_next && view.job.is_confirmed_in_advance() => {
-                    attempt
-                }
-                _ => continue,
-            };
-            let offered = attempt_ref(&view.job.id, view.job.attempt);
-            if self.lists(&offered) || actions.is_pending(self.term, &view) {
-                continue;
-            }
-            params_bytes += view.params.map_or(0, <[u8]>::len);
-            let is_full = submissions.len() == OFFERS_MAX
-                || (!submissions.is_empty() && params_bytes > OFFERED_PARAMS_BYTES_MAX);
-            if is_full {
-                break;
-            }
-            let mut offer = to_api::offer(state, &view, attempt);
-            // A worker that confirms a stopped attempt gets the order with the result, before its handler begins.
-            offer.confirmed = attempt.confirmed_at.is_some() && attempt.stop.is_none();
-            submissions.push(offer);
-        }
-        submissions
+    ) -> Vec<JobView<'a>> {
+        let mut views = Vec::from_iter(state.held_by(&self.worker).filter(|view| {
+            let job = view.job;
+            (matches!(job.state, JobState::Starting(_)) || job.is_confirmed_in_advance())
+                && !self.lists(&attempt_ref(&job.id, job.attempt))
+                && !actions.is_pending(self.term, view)
+        }));
+        views.sort_by_key(|view| view.job.current().map(|it| (it.index, it.ordinal)));
+        views
     }
 
     fn stop(&self, state: &ClusterState) -> Vec<StopOrder> {
@@ -148,4 +136,22 @@ impl Poll {
             | JobState::Ended(_) => Some(StopReason::Stale),
         }
     }
+}
+
+/// As many as fit in one response.
+fn offers(state: &ClusterState, views: &[JobView<'_>]) -> Vec<JobOffer> {
+    let (mut offers, mut params_bytes) = (Vec::new(), 0);
+    for view in views.iter().take(OFFERS_MAX) {
+        params_bytes += view.params.map_or(0, <[u8]>::len);
+        let has_room = offers.is_empty() || params_bytes <= OFFERED_PARAMS_BYTES_MAX;
+        let Some(attempt) = view.job.current().filter(|_| has_room) else {
+            break;
+        };
+        let mut offer = to_api::offer(state, view, attempt);
+        // A worker that confirms a stopped attempt gets the order with the result, before its handler begins.
+        offer.confirmed = attempt.confirmed_at.is_some() && attempt.stop.is_none();
+        offer.ahead = view.job.is_held_ahead();
+        offers.push(offer);
+    }
+    offers
 }
