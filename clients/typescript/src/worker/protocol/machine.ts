@@ -272,7 +272,8 @@ export class Machine {
       ...response.started.map((result) => this.#applyConfirmed(time, result, accept)),
       ...response.stop.map(({ reason, ...attempt }) => {
         const stop = reason === "time_limit" || reason === "stale" ? reason : "cancelled";
-        return !forgotten.has(keyOf(attempt)) && this.#applyStop(time, keyOf(attempt), stop);
+        // An order that a later response has overtaken will not come again, so it is no reason to pause.
+        return forgotten.has(keyOf(attempt)) || this.#applyStop(time, keyOf(attempt), stop);
       }),
     ];
     if (response.drain) this.onDrain(time);

@@ -89,7 +89,7 @@ export class Polls {
     if (this.report.state === "sent") this.report.forgotten.add(key);
   }
 
-  /** Called during a probe of the event loop. The report that follows would end a long poll early. */
+  /** Call this when a report is about to follow, which would end a long poll early. */
   postponeLongPoll(): void {
     this.#longPollAt = Math.max(this.#longPollAt, this.#respondedAt + QUIET_MS);
   }
@@ -176,6 +176,9 @@ export class Polls {
       if (slot.hasProgress || this.ledger.held.size > 0) this.longPoll.endPause();
       const bringsJobs = response.launches.length + response.started.length > 0;
       if (madeProgress) this.#longPollAt = time + (bringsJobs ? QUIET_MS : 0);
+    } else if (this.ledger.held.size > 0) {
+      // They begin without a confirmation, so a report follows soon.
+      this.postponeLongPoll();
     }
     for (const request of response.follow ?? []) {
       // The leader paces these requests, so they need no pause.

@@ -165,7 +165,7 @@ impl Polls {
         }
     }
 
-    /// Called during a probe of the event loop. The report that follows would end a long poll early.
+    /// Call this when a report is about to follow, which would end a long poll early.
     pub(super) fn postpone_long_poll(&mut self) {
         if let Some(responded_at) = self.responded_at {
             self.long_poll_at = self.long_poll_at.max(responded_at + QUIET);
@@ -300,6 +300,9 @@ impl Polls {
             if made_progress {
                 self.long_poll_at = if has_jobs { time + QUIET } else { time };
             }
+        } else if ledger.count(State::Held) > 0 {
+            // They begin without a confirmation, so a report follows soon.
+            self.postpone_long_poll();
         }
         for request in &response.follow {
             // The leader paces these requests, so they need no pause.

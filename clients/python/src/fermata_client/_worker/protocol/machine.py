@@ -314,10 +314,10 @@ class Machine:
         traces = response.get("traceparents", {})
         changes += [self._apply_confirmed(time, result, traces, started) for result in response["started"]]
         for order in response["stop"]:
-            if (key := key_of(order)) not in forgotten:
-                is_known = order["reason"] in ("time_limit", "stale")
-                reason: StopReason = order["reason"] if is_known else "cancelled"
-                changes.append(self._apply_stop(time, key, reason))
+            key, is_known = key_of(order), order["reason"] in ("time_limit", "stale")
+            reason: StopReason = order["reason"] if is_known else "cancelled"
+            # An order that a later response has overtaken will not come again, so it is no reason to pause.
+            changes.append(key in forgotten or self._apply_stop(time, key, reason))
         if response.get("drain"):
             self.on_drain(time)
         for offer in response["launches"]:

@@ -87,7 +87,7 @@ class Polls:
                 slot.forgotten.add(key)
 
     def postpone_long_poll(self) -> None:
-        """Called during a probe of the event loop. The report that follows would end a long poll early."""
+        """Call this when a report is about to follow, which would end a long poll early."""
         self._long_poll_at = max(self._long_poll_at, self._responded_at + QUIET_S)
 
     def send(self, time: float, may_report: bool, next_jobs: float, jitter: float) -> float:
@@ -169,6 +169,9 @@ class Polls:
                 self.long_poll.end_pause()
             if made_progress:
                 self._long_poll_at = time + (QUIET_S if response["launches"] or response["started"] else 0)
+        elif self._ledger.held:
+            # They begin without a confirmation, so a report follows soon.
+            self.postpone_long_poll()
         for request in response.get("follow", ()):
             # The leader paces these requests, so they need no pause.
             self._long_poll_at, made_progress = time, True

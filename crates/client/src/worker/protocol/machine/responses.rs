@@ -110,9 +110,9 @@ impl Machine {
                 servers::StopReason::Stale => StopReason::Stale,
             };
             let key = key_of(&order.job, order.attempt);
-            if !self.polls.slot(kind).forgotten.contains(&key) {
-                has_changes |= self.apply_stop(time, &key, reason);
-            }
+            // An order that a later response has overtaken will not come again, so it is no reason to pause.
+            let is_overtaken = self.polls.slot(kind).forgotten.contains(&key);
+            has_changes |= is_overtaken || self.apply_stop(time, &key, reason);
         }
         if response.drain {
             self.on_drain(time, None);
