@@ -195,7 +195,11 @@ impl Supervised {
             .map_err(Error::cannot("supervise the command"))?;
         let until = Instant::now() + START_TIME_MAX;
         let child = loop {
-            match command.spawn() {
+            let spawned = match (backend(), args.process_group) {
+                (Backend::Subreaper, ProcessGroup::New) => os::spawn_in_session(&command),
+                _ => command.spawn().map(|child| Pid::from_child(&child)),
+            };
+            match spawned {
                 Err(error) if is_transient(&error) && Instant::now() < until => {
                     sleep(START_PAUSE).await;
                 }
@@ -212,12 +216,12 @@ impl Supervised {
             Error::Exec { program, source }
         })?;
         if let Some(guarded) = &mut guarded {
-            guarded.track(Pid::from_child(&child), args.process_group);
+            guarded.track(child, args.process_group);
         }
         allow_terminal_output();
         release_input().map_err(Error::cannot("supervise the command"))?;
         Ok(Self {
-            command: Pid::from_child(&child),
+            command: child,
             process_group: args.process_group,
             terminal: Pid::from_raw(group)
                 .filter(|_| args.process_group == ProcessGroup::Inherited),
@@ -472,29 +476,26 @@ fn release_input() -> io::Result<()> {
     Ok(rustix::stdio::dup2_stdin(nothing)?)
 }
 
-/// Makes Linux kill the command when the reaper exits. A command with its own process group also
+/// Does for [`Command::spawn`] what [`os::spawn_in_session`] does by itself. A command with its own process group also
 /// gets its own session: in the terminal's session, a prompt would silently suspend it forever.
 #[expect(
     unsafe_code,
     reason = "must run between fork and exec; a wrapper binary would add 1.5 ms to each start"
 )]
 fn prepare(command: &mut Command, process_group: ProcessGroup) {
-    let reaper = Some(getpid());
+    let reaper = getpid();
     let is_subreaper = backend() == Backend::Subreaper;
     // SAFETY: the closure runs after fork, where it must not allocate or lock. It only makes system
     // calls, and its errors are plain error numbers.
     unsafe {
         command.pre_exec(move || {
             if is_subreaper {
-                os::set_parent_death_signal(Signal::KILL)?;
-                // The binary's allocator turns huge pages off, and commands must not inherit that.
-                // A sandbox may forbid the call, which is no reason to fail the command.
-                let _ = os::allow_huge_pages();
+                return os::tie_to_reaper(reaper);
             }
             if process_group == ProcessGroup::New {
                 rustix::process::setsid()?;
             }
-            if rustix::process::getppid() == reaper {
+            if rustix::process::getppid() == Some(reaper) {
                 Ok(())
             } else {
                 Err(Errno::SRCH.into())

@@ -11,3 +11,5 @@ pub(crate) mod rlimit;
 pub(crate) mod runtime;
 pub(crate) mod signals;
 pub(crate) mod status;
+#[cfg(target_os = "linux")]
+mod vfork;

@@ -7,6 +7,8 @@ use rustix::net::{RecvFlags, SendFlags};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getpid};
 use rustix::time::ClockId;
 
+pub(crate) use super::vfork::spawn_in_session;
+
 /// Makes a reaper kill its process tree. Users do not send SIGPWR, so it need not be forwarded, and
 /// its default action terminates an idle reaper.
 pub(crate) const KILL_ALL: Signal = Signal::POWER;
@@ -29,8 +31,16 @@ pub(crate) fn become_subreaper() -> io::Result<()> {
     Ok(rustix::process::set_child_subreaper(Some(getpid()))?)
 }
 
-pub(crate) fn allow_huge_pages() -> io::Result<()> {
-    Ok(rustix::thread::disable_transparent_huge_pages(false)?)
+/// Makes Linux kill this process when the reaper exits. It runs between fork and exec, so it must not allocate or lock.
+pub(crate) fn tie_to_reaper(reaper: Pid) -> io::Result<()> {
+    set_parent_death_signal(Signal::KILL)?;
+    // The binary's allocator turns huge pages off, and commands must not inherit that.
+    // A sandbox may forbid the call, which is no reason to fail the command.
+    let _ = rustix::thread::disable_transparent_huge_pages(false);
+    match rustix::process::getppid() {
+        Some(parent) if parent == reaper => Ok(()),
+        _ => Err(rustix::io::Errno::SRCH.into()),
+    }
 }
 
 pub(crate) fn set_open_file_limit(process: Pid, limit: Rlimit) -> io::Result<()> {

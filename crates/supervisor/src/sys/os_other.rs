@@ -1,6 +1,7 @@
 //! The items of `os_linux.rs` for macOS. Only the subreaper back end calls the functions.
 
 use std::io;
+use std::process::Command;
 
 use rustix::net::{RecvFlags, SendFlags};
 use rustix::process::{Pid, Rlimit, Signal};
@@ -24,7 +25,11 @@ pub(crate) fn become_subreaper() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-pub(crate) fn allow_huge_pages() -> io::Result<()> {
+pub(crate) fn tie_to_reaper(_: Pid) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn spawn_in_session(_: &Command) -> io::Result<Pid> {
     Err(io::ErrorKind::Unsupported.into())
 }
 

@@ -148,16 +148,21 @@ pub(crate) struct IgnoredSignals(u64);
 impl IgnoredSignals {
     pub(crate) fn read() -> Self {
         let handled = TERMINATION.into_iter().chain(PASSTHROUGH);
-        Self(handled.filter(|signal| is_ignored(*signal)).map(mask).sum())
+        Self(
+            handled
+                .filter(|signal| is_ignored(signal.as_raw()))
+                .map(mask)
+                .sum(),
+        )
     }
 }
 
 #[expect(unsafe_code, reason = "no safe API reads a signal's disposition")]
-fn is_ignored(signal: Signal) -> bool {
+pub(super) fn is_ignored(signal: std::ffi::c_int) -> bool {
     // SAFETY: without a new action, the call only fills in the current one.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action) == 0
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0
             && action.sa_sigaction == libc::SIG_IGN
     }
 }
