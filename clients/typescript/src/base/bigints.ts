@@ -2,7 +2,7 @@
 import { parseJson } from "./json";
 
 /** From 2^53, which is about 9 * 10^15. Times in microseconds are below that. */
-const LARGE = /\d{17}|9\d{15}/;
+const LARGE = /\b(?:\d{17}|9\d{15})/;
 
 /**
  * Parses a response of the cluster. Large integers in params and values become bigints.

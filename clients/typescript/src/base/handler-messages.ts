@@ -141,7 +141,9 @@ export class SharedStopState {
 
   /** Calls are numbered from 1. */
   stopOf(call: number, now: number): Stop | undefined {
-    const stop = STOPS[this.#values[call % SLOTS]! - call * STOPS.length];
+    const index = this.#values[call % SLOTS]! - call * STOPS.length;
+    // A negative index would be looked up as a string, which is slow.
+    const stop = index >= 0 ? STOPS[index] : undefined;
     return stop ?? (this.isLeaseEnding(now) ? "lease" : undefined);
   }
 

@@ -294,13 +294,15 @@ class WorkerLoop:
             lambda: lease.usable_until,
             functools.partial(loop().post, self._on_return, key),
         )
-        execution.attempt.on_report = lambda: loop().post(self._on_report, key, execution)
+        # A reference to the execution would form a cycle, and collecting those took a fifth of a short job's time.
+        execution.attempt.on_report = functools.partial(loop().post, self._on_report, key)
         execution.attempt.buffer.budget = self._budget
         return execution
 
-    def _on_report(self, key: Key, execution: Execution) -> None:
-        declines = execution.job.reported.get("retry") is False
-        if declines and execution.attempt.is_decline_stored is None and self._running.get(key) is execution:
+    def _on_report(self, key: Key) -> None:
+        if not (execution := self._running.get(key)):
+            return
+        if execution.job.reported.get("retry") is False and execution.attempt.is_decline_stored is None:
             self._machine.on_declined(key)
             self._wake()
 
