@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 /// How much work a worker holds. A job that takes longer is not short.
 const AHEAD: Duration = Duration::from_millis(50);
-/// Each poll lists all held jobs, and one report has at most this many results.
-const HELD_JOBS_MAX: f64 = 256.0;
+/// Twice the results in one report, so that half can run while the other half is being replaced.
+const HELD_JOBS_MAX: f64 = 512.0;
 /// One quick job, such as one that found nothing to do, says little about the next.
 const SHORT_RUNS_MIN: u32 = 8;
 /// The weight of the newest duration in an event's mean.
@@ -89,13 +89,13 @@ mod tests {
     fn worker_holds_50_ms_of_each_short_event() {
         let (mut times, now) = (RunTimes::default(), Instant::now());
         let all = [
-            runs("empty", 300, 0),
+            runs("empty", 600, 0),
             runs("ten", 9, 10),
             runs("long", 9, 51),
         ];
         assert!(times.record(&all.concat(), now));
-        assert_eq!(limits(&times, 10), [("empty", 256), ("ten", 50)]);
-        assert_eq!(limits(&times, 1), [("empty", 256), ("ten", 5)]);
+        assert_eq!(limits(&times, 10), [("empty", 512), ("ten", 50)]);
+        assert_eq!(limits(&times, 1), [("empty", 512), ("ten", 5)]);
     }
 
     #[test]
