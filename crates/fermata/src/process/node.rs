@@ -179,6 +179,8 @@ impl Node {
             Start::Bootstrap | Start::Restart => opening.await,
         };
         let replica = opened.map_err(CommandError::replica)?;
+        // Opening the databases leaves free memory behind, which the allocator of an idle node would keep.
+        mimalloc::collect(true);
         settings.warn_about_second_cluster(replica.members().len());
         let (close_http, closing) = oneshot::channel();
         let serving = fermata_server::serve(listener, replica.clone(), options, async {
