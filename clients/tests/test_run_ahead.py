@@ -6,7 +6,7 @@ from itertools import accumulate
 from typing import Any
 
 from harness.cluster import Cluster
-from harness.handlers import Event, Worker
+from harness.handlers import Event, Worker, new_key
 from harness.scenario import Case, Each
 from harness.wait import wait_for
 from test_handlers import audit
@@ -63,7 +63,9 @@ def test_audit_passes_with_a_leader_and_a_worker_killed(each: Each, cluster: Clu
         # Each share waits for a file, so that the faults find a backlog.
         gates = [event.gate.with_name(f"share-{number}") for number in range(3)]
         shares = [submit_all(event, [{"until": str(gate)}] * per_share) for gate in gates]
-        workers = [killed := event.worker(server=event.id, max_jobs=2), event.worker(max_jobs=2)]
+        env = {"FERMATA_API_KEY": new_key(case, "worker")}
+        killed = event.worker(env, server=event.id, max_jobs=2)
+        workers = [killed, event.worker(max_jobs=2)]
 
         def release(number: int) -> None:
             case.once_for_all(lambda: None)
@@ -74,7 +76,7 @@ def test_audit_passes_with_a_leader_and_a_worker_killed(each: Each, cluster: Clu
         case.once_for_all(replace_leader)
         release(1)
         killed.kill()
-        workers.append(event.worker(server=event.id, max_jobs=2))
+        workers.append(event.worker(env, server=event.id, max_jobs=2))
         release(2)
         ended = {job: event.wait_for(job) for share in shares for job in share}
         assert {job["result"] for job in ended.values()} == {"succeeded"}

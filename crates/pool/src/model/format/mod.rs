@@ -286,10 +286,7 @@ impl Command {
             Command::With {
                 command,
                 attributes,
-            } => {
-                let formats = attributes.iter().map(Attribute::format);
-                formats.fold(command.format().max(ATTRIBUTES), u32::max)
-            }
+            } => command.format().max(format_of_list(attributes)),
             Command::AuditBulk(step) if step.kind == BulkKind::Dismiss => QUOTA_CONTROLS,
             Command::BackOff { scope, .. } | Command::ClearBackoff { scope }
                 if is_whole_tenant(scope) =>
@@ -414,6 +411,11 @@ impl Command {
         require(self.format(), current)
             .map_err(|refusal| self.large_count().map_or(refusal, Refusal::Invalid))
     }
+}
+
+fn format_of_list(attributes: &[Attribute]) -> u32 {
+    let formats = attributes.iter().map(Attribute::format);
+    formats.fold(ATTRIBUTES, u32::max)
 }
 
 fn large_count(path: &str, limits: &[Limit]) -> Option<InvalidField> {

@@ -2362,6 +2362,11 @@ export interface components {
             /** @description A description of the result, at most 4096 bytes, or 16 KiB if `code` is not 0. */
             description?: string | null;
             /**
+             * Format: int64
+             * @description For how long the attempt took a place on the worker, in microseconds. `run_ahead` needs it.
+             */
+            duration_us?: number | null;
+            /**
              * @description The handler returned normally without having noticed a stop. With code 0, the job then succeeds even if it
              *     was told to stop (S249). Ignored until the cluster's upgrade is complete.
              */
@@ -3911,12 +3916,17 @@ export interface components {
         /** @description An attempt that is offered to a worker. */
         Offer: {
             /**
+             * @description The worker may begin it only while it has fewer other jobs than `places`, apart from those that wait in this way. It
+             *     must return it after 250 ms, at a stop order, and at once without `confirmed` (S253).
+             */
+            ahead?: boolean;
+            /**
              * Format: int32
              * @description The attempt.
              */
             attempt: number;
             /**
-             * @description The attempt is active after a completion with `take_next`, and needs no confirmation. It is offered until a poll
+             * @description The attempt is active after `take_next` or `run_ahead`, and needs no confirmation. It is offered until a poll
              *     lists it, so the worker must not begin it twice, and must list it until its completion has a result. A worker that
              *     has begun to drain must ignore it (S238).
              */
@@ -4149,7 +4159,10 @@ export interface components {
             drain?: boolean;
             /** @description Attempts whose output someone reads. The next poll answers in `output`. A worker may ignore this. */
             follow?: components["schemas"]["OutputRequest"][];
-            /** @description Attempts that the worker does not hold, and that are `starting` or were confirmed in advance. */
+            /**
+             * @description Attempts that the worker does not hold, and that are `starting` or were confirmed in advance, in the order of
+             *     their starts.
+             */
             launches?: components["schemas"]["Offer"][];
             /**
              * Format: int64
@@ -4159,6 +4172,11 @@ export interface components {
             lease_ms: number;
             /** @description A result for each entry of `no_retry`, in the order of the request. Without an error, the cluster has stored it. */
             no_retry?: components["schemas"]["AttemptResult"][];
+            /**
+             * Format: int32
+             * @description How many jobs the worker may run at once. Absent unless it may ask for `run_ahead`.
+             */
+            places?: number | null;
             /**
              * Format: int64
              * @description Milliseconds without a poll after which the worker is offline.
@@ -4224,6 +4242,16 @@ export interface components {
              *     Until the cluster's upgrade is complete, it needs `draining`.
              */
             requeue?: boolean;
+            /**
+             * @description Attempts that came with `ahead`, and that the worker will never begin. It repeats them, here and in `holds`, until
+             *     `stop` says that they are stale.
+             */
+            returned?: components["schemas"]["AttemptRef"][];
+            /**
+             * @description The worker can hold further jobs, if those in `completed` were short. It may then get offers with `ahead`, in this
+             *     response and later ones (S253). Ignored in a poll without `number`, and with `draining` or `busy`.
+             */
+            run_ahead?: boolean;
             /** @description Attempts that it confirms. */
             started?: components["schemas"]["AttemptRef"][];
             /**
