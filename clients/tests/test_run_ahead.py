@@ -41,15 +41,34 @@ def test_slow_job_hides_no_backlog_from_another_worker(each: Each, cluster: Clus
             gate = event.gate.with_name(f"slow-{number}")
             *_, slow, behind = submit_all(event, [{}] * 30 + [{"until": str(gate)}, {}])
             worker.wait_for("begin", slow)
-            if has_note(event.wait_for(behind, "queued"), "did not begin it"):
+            if has_note(event.wait_for(behind, "queued"), "did not begin it in time"):
                 break
             gate.touch()
             event.wait_for(behind)
         other = event.worker()
         ended = event.wait_for(behind)
-        assert has_note(ended, "did not begin it") and ended["result"] == "succeeded"
+        assert has_note(ended, "did not begin it in time") and ended["result"] == "succeeded"
         assert other.wait_for("begin", behind) and not worker.find("begin", behind)
         assert cluster.job(slow)["state"] == "active" and most_at_once(worker) == 1
+
+
+def test_job_behind_a_blocked_event_loop_does_not_fail_at_its_time_limit(each: Each) -> None:
+    @each
+    def _(case: Case) -> None:
+        if case.kind not in ("asyncio", "typescript"):
+            return
+        blocking = Event(case)
+        timed = Event(case, retries=9, limits=[{"type": "time", "duration": 1}])
+        # These make the worker begin several jobs at a time.
+        submit_all(timed, [{}] * 100)
+        blocking.submit({"block_s": 2})
+        behind = submit_all(timed, [{}] * 10)
+        worker = timed.worker(events=[blocking.id, timed.id])
+        for job in map(timed.wait_for, behind):
+            assert job["result"] == "succeeded"
+            # On a busy machine, a job that has begun may need a retry.
+            retries = sum(line["text"].startswith("retry") for line in job["meta"])
+            wait_for(lambda id=job["id"], n=retries: len(worker.find("begin", id)) > n, "a run")
 
 
 def test_audit_passes_with_a_leader_and_a_worker_killed(each: Each, cluster: Cluster) -> None:

@@ -205,8 +205,8 @@ pub struct WorkerPoll {
     /// response and later ones (S253). Ignored in a poll without `number`, and with `draining` or `busy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub run_ahead: bool,
-    /// Attempts that came with `ahead`, and that the worker will never begin. It repeats them, here and in `holds`, until
-    /// `stop` says that they are stale.
+    /// Active attempts that the worker has not begun and never will. It repeats them, here and in `holds`, until `stop` says
+    /// that they are stale. Send it only if the last response had `places`.
     #[serde(
         default,
         skip_serializing_if = "Vec::is_empty",

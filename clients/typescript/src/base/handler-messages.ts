@@ -61,6 +61,8 @@ export interface Result extends Reported {
   spawned?: string[];
   /** Its error is not in the task's `retryOn`. Unlike `retry: false`, this allows a requeue. */
   isPermanent?: boolean;
+  /** It was stopped before its handler was called. */
+  isUncalled?: boolean;
   /** The handler has returned, and nothing had told it to stop. */
   finished?: boolean;
 }

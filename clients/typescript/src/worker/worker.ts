@@ -325,9 +325,11 @@ export class Worker {
     const lender = new JobLender(this.#session, offer);
     const result: Result = { code: 1 };
     let hasChildError: boolean | undefined;
+    let isCalled = false;
     this.#calls.set(call, running);
     try {
       job.check();
+      isCalled = true;
       const { handler } = this.#workload.handlers.get(event!)!;
       const value = await lender.run(() =>
         attemptStorage.run(attempt, () => jobStorage.run(job, handler, job)),
@@ -356,7 +358,11 @@ export class Worker {
     this.#waiting.remove(call);
     lender.close();
     let cause: Cause | undefined = attempt.interruptedBy;
-    if (result.code === 0 && cause === "time_limit") {
+    if (cause === "time_limit" && !isCalled) {
+      result.isUncalled = true;
+      const message = `job ${id} of event "${event}" could not begin within its time limit`;
+      guarded(() => this.#session.warn(message));
+    } else if (result.code === 0 && cause === "time_limit") {
       const reason = STOP_REASONS.time_limit;
       this.#logError(`job ${id} of event "${event}" failed`, new JobStopped(reason), reason);
     }

@@ -15,7 +15,7 @@ use crate::config::arguments::id;
 use crate::config::duration::seconds;
 use crate::config::remote::RemoteArgs;
 use crate::error::CommandError;
-use crate::output::printer::{Printer, Tone};
+use crate::output::printer::{Format, Printer, Tone};
 use crate::output::table::{Cell, cell, enabled, fields, maybe, table};
 use crate::process::runtime::block_on;
 
@@ -227,7 +227,12 @@ async fn show_list(client: &Client, list: &ListArgs, printer: Printer) -> Result
     show_page(printer, &page, |printer| {
         let rows: Vec<_> = page.items.iter().map(row).collect();
         table(printer, HEADING, &rows)
-    })
+    })?;
+    let is_over = |it: &Server| it.max_jobs.is_some_and(|max| it.weight > max);
+    if printer.format == Format::Text && page.items.iter().any(is_over) {
+        printer.aside("note: the load includes short jobs that a worker holds and has not begun\n");
+    }
+    Ok(())
 }
 
 fn row(worker: &Server) -> [Cell; 9] {

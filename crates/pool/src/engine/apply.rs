@@ -229,6 +229,9 @@ impl ClusterState {
                 }
                 return Ok(outcome);
             }
+            Command::Cancel { job } if attributes.contains(&Attribute::UnlessBegun) => {
+                return self.cancel_unless_begun(job, context);
+            }
             Command::Cancel { job } => {
                 return self.cancel(job, attributes.contains(&Attribute::Force), context);
             }

@@ -20,8 +20,9 @@ use crate::model::format::{
     DECLARED_LIMITS, EVENT_CONTROLS, FAILED_JOBS, FAN_OUTS, FINISHED_WORK, IMMEDIATE_CONFIRMATIONS,
     INHERITED_PLACES, KEPT_BUDGETS, KEPT_RESULTS, KILLED_DRAINS, LEDGER, LOST_JOBS, NAMED_QUOTAS,
     NESTED_WORK, NEXT_JOBS, NODE_TARGETS, PARENT_LIMITS, QUOTA_CONTROLS, QUOTA_OPTIONS,
-    REFUND_RECORDS, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS, TASK_VERSIONS, TASKS,
-    TENANT_READS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN, WORKER_SAFEGUARDS,
+    REFUND_RECORDS, RUN_AHEAD, SEPARATE_SENDERS, SHARED_CLUSTERS, STEPS_IN_EVENT_POOLS,
+    TASK_VERSIONS, TASKS, TENANT_READS, TRIGGER_SAFEGUARDS, TRIGGERS, VENDOR_CALLS, WORKER_CHURN,
+    WORKER_SAFEGUARDS,
 };
 use crate::model::id::check_key;
 use crate::model::job::JobNumber;
@@ -211,6 +212,8 @@ pub enum Attribute {
     Unsupported,
     /// The program of each worker that has returned a job as unsupported. Only stored jobs have it (S252).
     UnsupportedBy(Arc<[ProgramId]>),
+    /// A cancellation stops no active job, and ends a held one only if its worker does not begin it (S253).
+    UnlessBegun,
 }
 
 /// A definition that can have attributes. Stored by position: only append variants.
@@ -341,6 +344,7 @@ impl Attribute {
             Self::Tasks(_) => ("task_versions", TASK_VERSIONS, &[Worker]),
             Self::Unsupported => ("unsupported", TASK_VERSIONS, &[Completion]),
             Self::UnsupportedBy(_) => ("unsupported by", TASK_VERSIONS, &[]),
+            Self::UnlessBegun => ("unless begun", RUN_AHEAD, &[Cancel]),
         }
     }
 

@@ -426,7 +426,7 @@ pub enum Command {
         /// Whether it is busy.
         is_busy: bool,
     },
-    /// A worker will not begin an attempt that was confirmed in advance (S238, S253). Since format 8.
+    /// A worker will not begin an active attempt (S238, S253). Since format 8.
     AttemptUnreceived {
         /// The job id.
         job: Box<str>,

@@ -177,6 +177,14 @@ impl Job {
         matches!(self.confirmation(), Some(Note::HeldAhead { .. }))
     }
 
+    /// Whether a held job ends instead of returning to its queue (S253).
+    #[must_use]
+    pub fn is_cancelled_unless_begun(&self) -> bool {
+        let notes = self.meta.iter().rev().map(|line| &line.note);
+        let mut of_attempt = notes.take_while(|it| !it.is_confirmation());
+        of_attempt.any(|it| *it == Note::CancelledUnlessBegun)
+    }
+
     /// How the attempt of an active job was confirmed.
     fn confirmation(&self) -> Option<&Note> {
         let mut notes = self.meta.iter().rev().map(|line| &line.note);
@@ -491,6 +499,8 @@ pub enum Note {
         /// The attempt number.
         attempt: u32,
     },
+    /// The held job ends as cancelled unless its worker begins it (S253). Since format 9.
+    CancelledUnlessBegun,
 }
 
 impl Note {
@@ -586,7 +596,7 @@ pub enum RequeueCause {
     WorkerLost,
     /// The worker's code cannot run the job (S252). Since format 9.
     Unsupported,
-    /// The worker held the attempt ahead, and did not begin it (S253). Since format 9.
+    /// The worker has returned the attempt without beginning it (S253). Since format 9.
     NotBegun,
 }
 

@@ -55,7 +55,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
                 RequeueCause::WorkerBusy => "its worker is busy",
                 RequeueCause::WorkerLost => "its worker was lost",
                 RequeueCause::Unsupported => "its worker's code cannot run it",
-                RequeueCause::NotBegun => "its worker held it, and did not begin it",
+                RequeueCause::NotBegun => "its worker did not begin it in time",
                 RequeueCause::Throttled => "it was throttled",
                 RequeueCause::Interrupted => "its worker interrupted it",
             };
@@ -114,6 +114,7 @@ fn note(state: &ClusterState, executor: Executor, note: &Note, visibility: &Visi
         }
         Note::Replaced(_) => "replaced by another job".to_owned(),
         Note::HeldAhead { attempt } => format!("attempt {attempt} given to its worker ahead"),
+        Note::CancelledUnlessBegun => "to be cancelled, unless its worker begins it".to_owned(),
         Note::ConfirmedInAdvance => "attempt 1 confirmed as its worker's next job".to_owned(),
         Note::AwaitsChildren { children: 1 } => "waits for 1 child".to_owned(),
         Note::AwaitsChildren { children } => format!("waits for {children} children"),

@@ -85,6 +85,20 @@ async fn returned_jobs_are_requeued_or_cancelled_and_then_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_cancellation_covers_held_jobs_that_return() {
+    let node = node().await;
+    node.poll(report(3, 0, 1_000)).await;
+    for is_dry_run in [true, false] {
+        let body = json!({"event": "e", "dry_run": is_dry_run});
+        assert_eq!(node.post("/v1/cancel", body).await.json()["cancelled"], 0);
+    }
+    let body = json!({"number": 4, "holds": attempts(8..19), "returned": attempts([17])});
+    let stale = json!([{"job": "j17", "attempt": 1, "reason": "stale"}]);
+    assert_eq!(node.poll(body).await["stop"], stale);
+    assert_eq!(state(&node, "j17").await, "aborted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn outdated_long_poll_ends_so_that_a_newer_one_gets_the_held_jobs() {
     let node = node().await;
     node.poll(report(4, 0, 1_000)).await;

@@ -69,6 +69,12 @@ async fn work(client: &Client, holder: &Holder) {
     let Some((job, attempt, is_held)) = first else {
         return;
     };
+    if client.one_in(8) {
+        let cancel = Command::Cancel { job: job.clone() };
+        client
+            .commit(cancel.with(vec![Attribute::UnlessBegun]))
+            .await;
+    }
     if is_held && client.one_in(3) {
         let from = holder.clone();
         let returned = Command::AttemptUnreceived { job, attempt, from };

@@ -32,7 +32,7 @@ class Attempt:
         self.stop_reason: str | None = None
         self.has_newer_code = False
         """Whether code that is newer than this worker's may have submitted the job."""
-        self.has_ended = False
+        self.has_begun = self.has_ended = False
         self.is_interrupted = False
         """Whether the handler has learned of the stop. One that has not, and returns, has done its work."""
         self.has_lost_permit = False
@@ -63,6 +63,11 @@ class Attempt:
             self.stop_reason = reason
             for listener in list(self.on_stop):
                 listener()
+
+    def begin(self) -> None:
+        """Precedes the call of the handler."""
+        self.check()
+        self.has_begun = True
 
     def end(self) -> None:
         """A pool's task that outlives the handler does not depend on the worker's lease."""

@@ -36,7 +36,8 @@ export interface Follow extends Reference {
   offset: number;
 }
 
-export interface Completion extends Reference, Omit<Result, "spawned" | "isPermanent"> {
+export interface Completion
+  extends Reference, Omit<Result, "spawned" | "isPermanent" | "isUncalled"> {
   requeue?: boolean;
   children?: number;
   take_next?: boolean;
@@ -54,6 +55,8 @@ export interface Ending {
   isPermanent?: boolean;
   /** Whether the end of a child process may have caused its failure. */
   suspectsChild?: boolean;
+  /** Whether it was stopped before it was called. */
+  isUncalled?: boolean;
 }
 
 export interface AttemptResult extends Reference {

@@ -189,6 +189,10 @@ export class Machine {
     const suspectsChild = ending.suspectsChild && isOwnStop;
     if (entry.stops?.includes("stale")) {
       this.#forget(key, true);
+    } else if (ending.isUncalled && this.places > 0 && entry.stops?.join() === "time_limit") {
+      // Other handlers have used up its time.
+      this.ledger.move(entry, "returned");
+      this.orders.push({ type: "forget", key });
     } else if ((isInterrupted && isOwnStop) || (suspectsChild && this.#isShuttingDown)) {
       this.#interrupt(entry);
     } else if (suspectsChild) {

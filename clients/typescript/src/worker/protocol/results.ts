@@ -24,6 +24,7 @@ export function completionOf(
   if (result.spawned)
     [completion.children, completion.spawned] = [result.spawned.length, undefined];
   if (result.isPermanent) completion.isPermanent = undefined;
+  if (result.isUncalled) completion.isUncalled = undefined;
   if (interruptedBy && result.code === 0) {
     completion.code = CODE_INTERRUPTED;
     completion.description = `stopped: ${STOP_REASONS[interruptedBy]}`;

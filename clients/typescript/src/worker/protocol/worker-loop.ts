@@ -372,6 +372,7 @@ export class WorkerLoop {
       resultBytes: variableBytes(completion),
       isInterrupted: interruptedBy !== undefined,
       isPermanent: result.isPermanent,
+      isUncalled: result.isUncalled,
       suspectsChild: cause === "child",
     });
   }

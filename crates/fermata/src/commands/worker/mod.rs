@@ -91,7 +91,7 @@ Stopping jobs:
 Jobs that did not finish:
   A job runs at least once. If its worker shuts down, loses its lease or is killed, the job is
   requeued without using a retry: up to 10 times if the worker reports that, and twice if the worker
-  is lost. A kill of only the job's own process is a failure.
+  is lost, or three times if it was held ahead. A kill of only the job's own process is a failure.
 
   A job that must not run twice is never requeued. It says so with a retry limit of 0, by running
   `fermata report --no-retry`, or through --requeue-interrupted=false. It then fails as server_lost,

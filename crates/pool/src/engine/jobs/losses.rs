@@ -44,7 +44,10 @@ impl ClusterState {
         // only a draining worker could ask.
         let is_deploy =
             !features.requeues_lost_jobs() || self.fleet.get(worker).is_some_and(|it| it.draining);
-        if requeues && self.jobs.get(number).is_some_and(Job::is_held_ahead) {
+        let held = self.jobs.get(number).filter(|job| job.is_held_ahead());
+        if held.is_some_and(Job::is_cancelled_unless_begun) {
+            self.end(number, Err(Reason::Cancelled), "".into(), context);
+        } else if requeues && held.is_some() {
             // Most held jobs have not begun. With this row the job is never held again, so only this loss is free.
             self.jobs.keep_past_attempts(number);
             self.requeue(number, RequeueCause::WorkerLost, context);

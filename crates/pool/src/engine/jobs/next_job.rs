@@ -36,7 +36,7 @@ impl ClusterState {
             .then_some(number)
     }
 
-    /// Refunds an attempt that was confirmed in advance, for a worker that drains without it or returns it (S253).
+    /// Refunds an active attempt that its worker has not begun: the worker drains without it, or returns it (S253).
     pub(in crate::engine) fn attempt_unreceived(
         &mut self,
         job: &str,
@@ -45,16 +45,15 @@ impl ClusterState {
         context: &mut ApplyContext,
     ) -> Result<PendingOutcome, Refusal> {
         let number = self.attempt_of(job, attempt, Some(from))?;
-        let job = self
-            .jobs
-            .get(number)
-            .filter(|it| it.is_confirmed_in_advance());
-        let stop = job
-            .and_then(|it| it.current())
-            .ok_or(Refusal::NotActive)?
-            .stop;
+        let takes_returns = self.features().takes_returned_jobs();
+        let job = self.jobs.get(number).filter(|it| {
+            it.is_confirmed_in_advance() || (takes_returns && matches!(it.state, State::Active(_)))
+        });
+        let stop = job.and_then(Job::current).ok_or(Refusal::NotActive)?.stop;
+        let is_cancelled =
+            stop == Some(Reason::Cancelled) || job.is_some_and(Job::is_cancelled_unless_begun);
         let (_, worker) = self.fleet.worker_named(&from.worker)?;
-        let cause = if job.is_some_and(Job::is_held_ahead) && !worker.draining {
+        let cause = if takes_returns && !worker.draining {
             RequeueCause::NotBegun
         } else {
             RequeueCause::WorkerDraining
@@ -62,7 +61,7 @@ impl ClusterState {
         self.recorder().undo_confirmation(number);
         self.jobs.undo_confirmation(number);
         // A time limit that passed meanwhile does not count, because nothing ran.
-        if stop == Some(Reason::Cancelled) {
+        if is_cancelled {
             self.end(number, Err(Reason::Cancelled), "".into(), context);
         } else {
             self.requeue(number, cause, context);

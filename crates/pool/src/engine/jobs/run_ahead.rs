@@ -6,7 +6,7 @@
 use alloc::sync::Arc;
 
 use crate::engine::ClusterState;
-use crate::engine::context::ApplyContext;
+use crate::engine::context::{ApplyContext, PendingOutcome};
 use crate::model::command::{HOLD_US, RunAhead};
 use crate::model::job::{JobNumber, Note, State, WorkerNumber};
 use crate::model::outcome::{Outcome, Refusal};
@@ -100,6 +100,24 @@ impl ClusterState {
         if self.fleet.is_ready(worker, self.now()) && self.may_be_held(number) {
             self.confirm_with(number, |attempt| Note::HeldAhead { attempt }, context);
         }
+    }
+
+    /// Only the worker knows whether a held job has begun, so the job is cancelled if it comes back.
+    pub(in crate::engine) fn cancel_unless_begun(
+        &mut self,
+        id: &str,
+        context: &mut ApplyContext,
+    ) -> Result<PendingOutcome, Refusal> {
+        let number = self.jobs.number_of_job(id).ok_or(Refusal::UnknownJob)?;
+        let job = self.jobs.get(number).ok_or(Refusal::UnknownJob)?;
+        if !matches!(job.state, State::Active(_) | State::AwaitsChildren(_)) {
+            return self.cancel_job(number, false, context);
+        }
+        if job.is_held_ahead() && !job.is_cancelled_unless_begun() {
+            self.jobs
+                .log(number, Note::CancelledUnlessBegun, self.now());
+        }
+        Ok(PendingOutcome::Plain(Outcome::Done))
     }
 
     /// Whether no limit counts a job's start or its slot, and it may run again if nobody knows whether it began.

@@ -14,7 +14,7 @@ use crate::model::format::{
     CHILD_SAFEGUARDS, CLEAN_UPS, CLOSED_LEAKS, COUNTS_PER_JOB, COUNTS_PER_PERMIT, DAILY_RETENTION,
     DECLARED_LIMITS, DEDICATED_EVENTS, EVENT_CONTROLS, FINISHED_WORK, INHERITED_PLACES,
     ISOLATED_WORKERS, KEPT_RESULTS, KILLED_DRAINS, LEDGER_ISOLATION, LOST_JOBS, NESTED_WORK,
-    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, SEPARATE_TENANTS,
+    ORDERED_HOLDS, PACING_MARGIN, PARENT_LIMITS, QUOTA_OPTIONS, RUN_AHEAD, SEPARATE_TENANTS,
     STEPS_IN_EVENT_POOLS, SUSPECTS, TASK_VERSIONS, TENANT_MONTHS, TRIGGER_SAFEGUARDS,
     WAITING_BY_DEFAULT, WORKER_SAFEGUARDS,
 };
@@ -525,6 +525,11 @@ impl Features {
     /// Retries that would be due together are spread (S49).
     pub(crate) fn spreads_retries(self) -> bool {
         self.format >= TASKS
+    }
+
+    /// A worker can return any active attempt that it has not begun (S253).
+    pub(crate) fn takes_returned_jobs(self) -> bool {
+        self.format >= RUN_AHEAD
     }
 
     /// The waiting jobs of a task follow its quota (S247).

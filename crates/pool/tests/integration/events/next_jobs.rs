@@ -97,13 +97,9 @@ fn next_job_counts_like_a_confirmed_one_and_survives_a_takeover() {
     assert_eq!(counts(&taking), counts(&confirming));
     assert_eq!((counts(&taking).0, counts(&taking).1[0]), (1, (2, 2)));
 
-    // A repeated completion takes nothing, and only an attempt that was taken can be returned.
+    // A repeated completion takes nothing.
     taking.apply(complete("a1", true));
     assert_eq!(taking.status("b2"), JobStatus::Queued);
-    assert_eq!(
-        confirming.apply(unreceived("b1")),
-        Outcome::Refused(Refusal::NotActive)
-    );
 }
 
 #[test]

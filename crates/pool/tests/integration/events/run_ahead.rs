@@ -193,6 +193,46 @@ fn returned_job_keeps_its_place_and_reaches_no_bound() {
 }
 
 #[test]
+fn confirmed_job_that_reached_its_time_limit_unbegun_is_refunded() {
+    let mut cluster = full_worker();
+    let time_limit = limit(LimitKind::Time(TimeLimit { duration: 5 }));
+    cluster.define("b", vec![time_limit, bucket("k", 9, 3_600, Style::Sliding)]);
+    cluster.finish_ok("a0");
+    cluster.submit_all(&["b1"]);
+    confirm(&mut cluster, "b1");
+    cluster.wait(6);
+    cluster.apply(give_back(&cluster, "b1"));
+    assert!(matches!(
+        cluster.status("b1"),
+        JobStatus::Starting { attempt: 2, .. }
+    ));
+    let window = cluster.state.window_usage("rate:k", cluster.now);
+    assert_eq!(window.map(|it| it.count), Some(1));
+}
+
+#[test]
+fn cancellation_unless_begun_ends_only_jobs_that_do_not_finish() {
+    let mut cluster = full_worker();
+    let jobs = ["a0", "a-begun", "a-returned", "a-lost", "a-queued"];
+    cluster.submit_all(&jobs[1..]);
+    cluster.apply(run_ahead(&[("a", 3)]));
+    cluster.apply_all(
+        jobs.map(|id| cancel(id).with(vec![Attribute::UnlessBegun]))
+            .into(),
+    );
+    cluster.restart();
+    cluster.finish_ok("a-begun");
+    cluster.apply(give_back(&cluster, "a-returned"));
+    cluster.apply(Command::WorkerLost(holder(1)));
+    assert_eq!(cluster.status("a0"), JobStatus::Queued);
+    assert_eq!(cluster.status("a-begun"), JobStatus::Complete { code: 0 });
+    for id in &jobs[2..] {
+        let reason = Reason::Cancelled;
+        assert_eq!(cluster.status(id), JobStatus::Aborted { reason }, "{id}");
+    }
+}
+
+#[test]
 fn time_limit_of_a_held_job_is_a_quarter_second_longer() {
     let mut cluster = full_worker();
     let time_limit = limit(LimitKind::Time(TimeLimit { duration: 5 }));

@@ -90,9 +90,11 @@ fn held_and_returned_jobs_are_restored() {
             attempt,
             from: holder,
         },
+        Command::Cancel { job: "held".into() }.with(vec![Attribute::UnlessBegun]),
     ];
     let state = pinned_on(9, "run-ahead", commands);
-    assert!(state.job("held").unwrap().job.is_held_ahead());
+    let held = state.job("held").unwrap().job;
+    assert!(held.is_held_ahead() && held.is_cancelled_unless_begun());
     let returned = state.job("returned").unwrap().job;
     assert_eq!((returned.attempt, returned.requeued), (1, true));
 }

@@ -9,6 +9,7 @@ use std::ops::{ControlFlow, Range};
 
 use fermata_api::incidents::{CancelProgress, CancelRequest};
 use fermata_pool::ClusterState;
+use fermata_pool::attribute::Attribute;
 use fermata_pool::children::ChildId;
 use fermata_pool::command::Command;
 use fermata_pool::job::JobNumber;
@@ -45,9 +46,9 @@ impl Selected {
     }
 }
 
-fn cancel(view: &JobView<'_>) -> Command {
-    let job = Box::from(&*view.job.id);
-    Command::Cancel { job }
+/// A held job counts as running, but may yet return to its queue (S253).
+fn may_return(view: &JobView<'_>) -> bool {
+    view.job.is_held_ahead() && !view.job.is_cancelled_unless_begun()
 }
 
 impl<'a> Search<'a> {
@@ -71,7 +72,8 @@ impl<'a> Search<'a> {
     pub(super) async fn preview(&self, app: &AppState) -> CancelProgress {
         let jobs = app.replica.read(|state| self.jobs(state));
         let mut progress = CancelProgress::default();
-        (progress.cancelled, progress.newest) = (jobs.commands.len() as u64, jobs.newest.0);
+        let certain = (jobs.commands.iter()).filter(|it| matches!(it, Command::Cancel { .. }));
+        (progress.cancelled, progress.newest) = (certain.count() as u64, jobs.newest.0);
         progress.before = jobs.next.map(|it| it.0);
         let parents = jobs.next.unwrap_or_default()..self.before;
         self.visit_unsubmitted(app, parents, |parent, _| {
@@ -90,7 +92,7 @@ impl<'a> Search<'a> {
             ..Selected::default()
         };
         for view in self.wanted(state, &page.jobs) {
-            selected.add(view.number, cancel(view));
+            selected.add(view.number, self.cancel(view));
         }
         selected
     }
@@ -117,11 +119,12 @@ impl<'a> Search<'a> {
             let after = Some(JobNumber(self.before.0.saturating_sub(1)));
             let newer = state.select_jobs(&self.filter, after, ROWS_MAX, ROWS_MAX);
             // A running job stays until its worker has stopped it, and would be selected again and again.
-            let waiting = self.wanted(state, &newer.jobs).filter(|it| is_waiting(it));
+            let is_once = |it: &&JobView<'_>| self.filter.state.is_none() || is_waiting(it);
+            let waiting = self.wanted(state, &newer.jobs).filter(is_once);
             let children = waiting.filter_map(|it| Some((state.parent_of(it.number)?, it)));
             let of_older = children.filter(|(parent, _)| *parent < self.before);
             for (parent, view) in of_older.take(JOBS_MAX) {
-                selected.add(parent, cancel(view));
+                selected.add(parent, self.cancel(view));
             }
         });
         selected
@@ -146,8 +149,17 @@ impl<'a> Search<'a> {
         let spared = self.spared_ids.iter();
         let spared = Vec::from_iter(spared.filter_map(|id| Some(state.job(id)?.number)));
         let has_state = self.filter.state.is_some();
-        jobs.iter()
-            .filter(move |it| (has_state || is_waiting(it)) && !spared.contains(&it.number))
+        jobs.iter().filter(move |it| {
+            (has_state || is_waiting(it) || may_return(it)) && !spared.contains(&it.number)
+        })
+    }
+
+    fn cancel(&self, view: &JobView<'_>) -> Command {
+        let job = Box::from(&*view.job.id);
+        let spares_work = self.filter.state.is_none() && may_return(view);
+        Command::Cancel { job }.with(Vec::from_iter(
+            spares_work.then_some(Attribute::UnlessBegun),
+        ))
     }
 
     /// Each page is a read of its own, so that entries are applied in between.

@@ -132,7 +132,7 @@ async def _run(handler: Callable[[RunningJob], Any], job: RunningJob) -> object:
     # Before the check, so that no stop is missed.
     attempt.on_stop.add(on_stop)
     try:
-        job.check()
+        attempt.begin()
         db = django.database()
         async with django.async_connections(db) if db else contextlib.nullcontext():
             try:

@@ -101,14 +101,14 @@ class Execution:
         with contextlib.suppress(BaseException):
             if error is None or self._is_return(error):
                 if self.attempt.is_interrupted and self.attempt.stop_reason == TIME_LIMIT:
-                    # The traceback shows where the time went.
-                    job = self.job
-                    log.error("job %s of event %r failed: %s", job.id, job.event, TIME_LIMIT, exc_info=error)
+                    self._log_time_limit(error)
                 error = self.attempt.subtask_error if spawned.error is None else spawned.error
             if error is None:
                 self.result = {"code": 0, **self.value}
                 if not self.attempt.has_lost_permit:
                     self.result["finished"] = True
+                if not self.attempt.has_begun:
+                    self.result["is_uncalled"] = True
                 if children:
                     self.result["children"] = children
             else:
@@ -131,6 +131,14 @@ class Execution:
         self._lender.leave()
         self._lender.end()
         self._on_end(self)
+
+    def _log_time_limit(self, error: BaseException | None) -> None:
+        job = self.job
+        if self.attempt.has_begun:
+            # The traceback shows where the time went.
+            log.error("job %s of event %r failed: %s", job.id, job.event, TIME_LIMIT, exc_info=error)
+        else:
+            log.warning("job %s of event %r could not begin within its time limit", job.id, job.event)
 
     def _is_return(self, error: BaseException) -> bool:
         # Not `isinstance`, which reads an attribute of the exception.
@@ -280,5 +288,5 @@ def _empty_context() -> contextvars.Context:
 def call_handler(handlers: Handlers, execution: Execution) -> None:
     db = django.database()
     with sentry.isolation(), execution, django.connections(db) if db else contextlib.nullcontext():
-        execution.job.check()
+        execution.attempt.begin()
         execution.note_return(handlers[execution.job.event](execution.job))

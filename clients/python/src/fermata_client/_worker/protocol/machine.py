@@ -96,6 +96,8 @@ class Ending:
     """Whether its error is one that a retry would not fix."""
     suspects_child: bool = False
     """Whether the end of a child process may have caused its failure."""
+    is_uncalled: bool = False
+    """Whether it was stopped before it was called."""
 
 
 class Machine:
@@ -246,6 +248,10 @@ class Machine:
         suspects_child = ending.suspects_child and is_own_stop
         if "stale" in entry.stops:
             self._forget(key, even_running=True)
+        elif ending.is_uncalled and self._places and entry.stops == ("time_limit",):
+            # Other handlers have used up its time.
+            self.ledger.move(entry, "returned")
+            self.orders.append(Forget(key))
         elif (ending.is_interrupted and is_own_stop) or (suspects_child and self._is_shutting_down):
             self._interrupt(entry)
         elif suspects_child:

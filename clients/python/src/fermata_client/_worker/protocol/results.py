@@ -14,6 +14,7 @@ SHORT_DESCRIPTION_BYTES_MAX = 2048
 
 def ending_of(execution: Execution) -> Ending:
     job, attempt, result = execution.job, execution.attempt, execution.result
+    is_uncalled = result.pop("is_uncalled", False)
     if attempt.is_interrupted and result["code"] == 0:
         result = {"code": CODE_INTERRUPTED, "description": f"stopped: {attempt.stop_reason or LEASE_ENDING}"}
     elif "throttled" in job.reported and result["code"] == 0:
@@ -25,7 +26,9 @@ def ending_of(execution: Execution) -> Ending:
         completion["children"] = len(result["children"])
     if attempt.buffer.end() or "description" in completion:
         descriptions.finish_output(completion, attempt.buffer)
-    return Ending(completion, size_of(completion), attempt.is_interrupted, is_permanent)
+    return Ending(
+        completion, size_of(completion), attempt.is_interrupted, is_permanent, is_uncalled=is_uncalled
+    )
 
 
 def size_of(completion: Json) -> int:

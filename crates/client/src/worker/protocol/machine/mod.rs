@@ -85,6 +85,8 @@ pub(super) struct Ended {
     pub(super) is_permanent: bool,
     /// Whether the end of a child process may have caused its failure.
     pub(super) suspects_child: bool,
+    /// Whether it was stopped before it was called.
+    pub(super) is_uncalled: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -331,6 +333,10 @@ impl Machine {
         if entry.stops.contains(&StopReason::Stale) {
             self.ledger.move_to(key, State::Ended);
             self.forget(key);
+        } else if ended.is_uncalled && self.places > 0 && entry.stops == [StopReason::TimeLimit] {
+            // Other handlers have used up its time.
+            self.ledger.move_to(key, State::Returned);
+            self.orders.push(Order::Forget(key.clone()));
         } else if is_own_stop && (ended.is_interrupted || was_signalled) {
             self.interrupt(key);
         } else if is_own_stop && ended.suspects_child {

@@ -176,6 +176,7 @@ fn feed(machine: &mut Machine, time: Time, event: &Value) {
             is_interrupted: event["is_interrupted"] == true,
             is_permanent: event["is_permanent"] == true,
             suspects_child: event["suspects_child"] == true,
+            is_uncalled: event["is_uncalled"] == true,
         };
         machine.on_ended(time, &key(id), ended);
     } else if let Some(id) = field("abandoned") {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use fermata_api::servers::{AttemptRef, WorkerPoll};
 use fermata_pool::ClusterState;
 use fermata_pool::command::{Command, RunAhead};
+use fermata_pool::job::State;
 use tokio::time::Instant;
 
 use crate::state::polls::{Poll, Polls};
@@ -43,11 +44,14 @@ pub(super) fn command(
 
 /// These precede the completions, so that no later job takes a place that those free.
 pub(super) fn returns(state: &ClusterState, poll: &Poll, returned: &[AttemptRef]) -> Vec<Command> {
-    let held = returned.iter().filter(|it| {
-        let view = state.job(&it.job);
-        view.is_some_and(|view| view.job.attempt == it.attempt && view.job.is_held_ahead())
+    // Any other is stale already, which the response says.
+    let active = returned.iter().filter(|it| {
+        state.job(&it.job).is_some_and(|view| {
+            matches!(view.job.state, State::Active(_))
+                && (view.worker, view.job.attempt) == (Some(&*poll.worker), it.attempt)
+        })
     });
-    Vec::from_iter(held.map(|it| Command::AttemptUnreceived {
+    Vec::from_iter(active.map(|it| Command::AttemptUnreceived {
         job: it.job.as_str().into(),
         attempt: it.attempt,
         from: poll.holder.clone(),
