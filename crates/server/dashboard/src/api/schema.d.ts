@@ -4243,8 +4243,8 @@ export interface components {
              */
             requeue?: boolean;
             /**
-             * @description Attempts that came with `ahead`, and that the worker will never begin. It repeats them, here and in `holds`, until
-             *     `stop` says that they are stale.
+             * @description Active attempts that the worker has not begun and never will. It repeats them, here and in `holds`, until `stop` says
+             *     that they are stale. Send it only if the last response had `places`.
              */
             returned?: components["schemas"]["AttemptRef"][];
             /**
