@@ -248,15 +248,12 @@ impl Attribute {
     /// The field's name, the format that introduced it, and the commands that take it.
     fn declaration(&self) -> (&'static str, u32, &'static [Target]) {
         use Target::*;
+        const WITH_SENDER: &[Target] = &[
+            Submit, QuotaUse, TakeBatch, Completion, Worker, Backoff, Promotion,
+        ];
         let has_unknown_window = |it: &VendorReading| it.per_seconds == Some(WINDOW_UNKNOWN);
         match self {
-            Self::Key(_) => (
-                "key",
-                ATTRIBUTES,
-                &[
-                    Submit, QuotaUse, TakeBatch, Completion, Worker, Backoff, Promotion,
-                ],
-            ),
+            Self::Key(_) => ("key", ATTRIBUTES, WITH_SENDER),
             Self::Trace(_) => ("trace", ATTRIBUTES, &[Submit]),
             Self::Costs(_) => ("cost", ATTRIBUTES, &[Submit, Completion]),
             Self::Tenant(_) => ("tenant", ATTRIBUTES, &[Submit]),
