@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from fermata_client._worker.protocol import orders
-from fermata_client._worker.protocol.machine import Ending, Machine, MachineSettings, Room
+from fermata_client._worker.protocol.events import Ending, MachineSettings, Room
+from fermata_client._worker.protocol.machine import Machine
 
 TRANSCRIPTS = Path(__file__).parents[2] / "tests/transcripts/worker"
 RESPONSE = {

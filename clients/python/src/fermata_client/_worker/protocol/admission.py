@@ -7,7 +7,8 @@ from collections.abc import Callable
 
 from ..._base.runtime import loop, now
 from ..handlers.execution import Executor
-from .machine import Machine, Room
+from .events import Room
+from .machine import Machine
 
 # After this long without a response from its event loop, a worker returns its offers.
 BLOCKED_S = 0.5

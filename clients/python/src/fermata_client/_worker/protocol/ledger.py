@@ -142,7 +142,7 @@ class Ledger:
         return None
 
     def report_by(self) -> float:
-        """Until when the results can wait for others. A report goes out once half of the held jobs have ended."""
+        """Until when the results can wait. A report goes out once half of the held jobs have ended."""
         if len(self.held) <= len(self.ended) or self._has_other_reports():
             return -math.inf
         return min([entry.report_by for entry in self.ended.values()], default=-math.inf)

@@ -5,8 +5,8 @@ from ..._context.attempt import LEASE_ENDING
 from ..._http.call import encode
 from ..handlers import descriptions, values
 from ..handlers.execution import CODE_INTERRUPTED, Execution
+from .events import Ending
 from .ledger import RESULTS_BYTES_MAX
-from .machine import Ending
 
 # Holds a job's error, in a last poll that has no room for whole descriptions.
 SHORT_DESCRIPTION_BYTES_MAX = 2048

@@ -25,8 +25,9 @@ from ..handlers.values import encode_poll
 from ..options import Settings
 from . import orders, results, shutdown
 from .admission import admission_for
+from .events import MachineSettings
 from .live import Live
-from .machine import STOP_REASONS, Machine, MachineSettings
+from .machine import STOP_REASONS, Machine
 from .orders import Key, PollKind
 from .orphans import Orphans
 from .registration import declare_tasks, register
@@ -294,7 +295,7 @@ class WorkerLoop:
             lambda: lease.usable_until,
             functools.partial(loop().post, self._on_return, key),
         )
-        # A reference to the execution would form a cycle, and collecting those took a fifth of a short job's time.
+        # A reference to the execution would form a cycle, whose collection costs a fifth of an empty job.
         execution.attempt.on_report = functools.partial(loop().post, self._on_report, key)
         execution.attempt.buffer.budget = self._budget
         return execution
