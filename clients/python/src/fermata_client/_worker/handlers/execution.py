@@ -107,7 +107,7 @@ class Execution:
                 self.result = {"code": 0, **self.value}
                 if not self.attempt.has_lost_permit:
                     self.result["finished"] = True
-                if not self.attempt.has_begun:
+                if self.attempt.is_interrupted and not self.attempt.has_begun:
                     self.result["is_uncalled"] = True
                 if children:
                     self.result["children"] = children
